@@ -172,7 +172,7 @@ impl Admission {
         }
         self.update_load(turns, now);
         self.meter.advance(!self.part.is_busy, now);
-        turns.meter.advance(turns.is_idle(), now);
+        turns.advance(now);
     }
 
     /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.

@@ -61,6 +61,10 @@ impl Meter {
         self.base
     }
 
+    pub(super) fn has_rate(&self) -> bool {
+        self.rate.is_some()
+    }
+
     /// Returns whether the limit holds however quick the last write was.
     pub(super) fn is_limiting(&self) -> bool {
         self.is_full || self.overload.is_some()

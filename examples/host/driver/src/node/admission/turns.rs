@@ -58,9 +58,14 @@ impl Turns {
         self.busy_groups == 0
     }
 
+    /// Forgets what is outdated. The silence of groups that are stuck says nothing about the node.
+    pub(super) fn advance(&mut self, now: Duration) {
+        self.meter.advance(self.writes == 0, now);
+    }
+
     /// Returns how many writes with this time `left` a group may begin now.
     pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> usize {
-        if self.busy_groups < MIN_BUSY_GROUPS {
+        if self.busy_groups < MIN_BUSY_GROUPS || !self.meter.has_rate() {
             return usize::MAX;
         }
         if !self.waiting.is_empty() && !self.is_next(group) {
@@ -139,9 +144,26 @@ impl Turns {
 mod tests {
     use super::*;
 
+    /// Returns the turns of a node on which a write has taken a millisecond.
+    fn measured() -> Turns {
+        let mut turns = Turns::new();
+        turns.meter.on_finished(1, turns.meter.start(true, Duration::ZERO), Duration::from_millis(1));
+        turns
+    }
+
+    #[test]
+    fn groups_that_are_stuck_leave_the_room_to_the_others() {
+        let (mut turns, now) = (measured(), Duration::from_secs(60));
+        for _ in 0..40 {
+            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
+        }
+        turns.advance(now);
+        assert!(turns.room(GroupId(1), Duration::MAX, now) > 100);
+    }
+
     #[test]
     fn the_backlog_of_one_group_holds_up_no_other() {
-        let mut turns = Turns::new();
+        let mut turns = measured();
         turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000 });
         turns.join(GroupId(1));
         assert!(turns.room(GroupId(2), Duration::MAX, Duration::from_secs(2)) > 0);
