@@ -111,7 +111,7 @@ fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex
         let mut other = Trials::new(|number| {
             let args = ["trial".to_owned(), world.seed.to_string(), number.to_string()];
             let output = Command::new(program).args(args).output();
-            let output = output.unwrap_or_else(|error| panic!("can't run {program}: {error}"));
+            let output = output.map_err(|error| format!("can't run {program}: {error}")).unwrap();
             assert!(output.status.success(), "{name} fails in world {}: {output:?}", world.seed);
             String::from_utf8_lossy(&output.stdout).parse().unwrap()
         });
