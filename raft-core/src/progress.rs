@@ -452,8 +452,9 @@ impl Progress {
     /// from `next` backwards.
     #[cold]
     pub(crate) fn on_log_lost(&mut self, next: Index) {
-        let Progress { recently_active, last_active, .. } = *self;
-        *self = Progress { recently_active, last_active, ..Progress::new(next, self.window()) };
+        let Progress { recently_active, last_active, snapshot_wait, .. } = *self;
+        *self =
+            Progress { recently_active, last_active, snapshot_wait, ..Progress::new(next, self.window()) };
         self.promises = Promises::Provisional;
     }
 

@@ -52,6 +52,11 @@ impl LossDetector {
         self.reordering > 1
     }
 
+    /// Returns whether a timeout has passed since a missing append last arrived.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.timeouts > 0
+    }
+
     pub(super) fn is_futile(&self) -> bool {
         self.timeouts >= MAX_TIMEOUTS
     }

@@ -81,9 +81,10 @@ impl Recovery {
         }
         let (arrived, was_missing) = self.board.on_early(gap, pipeline.appends);
         // Where messages pass each other, the empty appends of an earlier pipeline are rejected too. Probing
-        // for each of those would begin one pipeline after the other.
+        // for each of those would begin one pipeline after the other. After a timeout, the peer more likely
+        // has no room to hold the retransmission.
         self.peer_holds |= gap.is_held;
-        let may_be_empty = self.peer_holds && !self.detector.keeps_order();
+        let may_be_empty = self.peer_holds && !self.detector.keeps_order() && !self.detector.has_timed_out();
         let is_discarded = !gap.is_held && !pipeline.appends.take_empty(gap.prev) && !may_be_empty;
         // A report that a later reply has passed doesn't show where the log ends.
         let has_dropped_held = gap.end_of_log == self.board.delivered() && !self.board.explains_gap();

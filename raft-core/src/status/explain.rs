@@ -297,11 +297,13 @@ pub(crate) fn why_paused<S: Storage>(raft: &Raft<S>, peer: NodeId) -> Option<Why
     if progress.log_reads != LogReads::Succeed {
         return Some(WhyPaused::EntriesUnreadable { next: progress.next_index() });
     }
-    if let Some(problem) = raft.common.unsent_snapshot(peer) {
-        return Some(match problem {
-            NoSnapshot::Missing { at_least } => WhyPaused::SnapshotNeeded { at_least },
-            NoSnapshot::Refused(reason) => WhyPaused::SnapshotRefused { reason },
-        });
+    match raft.common.unsent_snapshot(peer) {
+        // The note may be from before the peer was removed and added again.
+        Some(NoSnapshot::Missing { at_least }) if progress.lacks_snapshot() => {
+            return Some(WhyPaused::SnapshotNeeded { at_least });
+        }
+        Some(NoSnapshot::Refused(reason)) => return Some(WhyPaused::SnapshotRefused { reason }),
+        Some(NoSnapshot::Missing { .. }) | None => {}
     }
     match progress.state() {
         ProgressState::Snapshot { pending } => Some(WhyPaused::SnapshotOnItsWay { pending: *pending }),

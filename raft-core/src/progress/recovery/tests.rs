@@ -236,6 +236,17 @@ fn an_empty_append_of_an_earlier_pipeline_causes_no_probe_if_the_peer_holds_earl
 }
 
 #[test]
+fn a_peer_that_has_no_room_for_an_overdue_append_is_probed() {
+    let mut link = Link::with([10, 10, 10, MIB, 10]);
+    link.log = 2;
+    assert!(report(&mut link, 1, 2, false) && report(&mut link, 2, 4, true));
+    while !link.retransmitted.contains(&4) {
+        link.tick();
+    }
+    assert!(!link.gave_up && !report(&mut link, 2, 3, false));
+}
+
+#[test]
 fn a_report_from_inside_an_append_belongs_to_an_earlier_pipeline() {
     let mut link = Link { sent: 3, log: 1, ..Link::default() };
     link.send(MIB);
