@@ -348,7 +348,9 @@ impl Elections {
                         ),
                     );
                 }
-                self.on_campaign(cx, raw, cause, log)?;
+                // A tick may only finish the count of pre-votes, which had waited for the storage.
+                let continues = before.role == Some(RoleKind::PreCandidate);
+                self.on_campaign(cx, raw, if continues { Cause::Other } else { cause }, log)?;
                 self.check_asked(cx, raw, cause)?;
                 let campaigner = &mut self.campaigners[cx.at];
                 (campaigner.grants, campaigner.quiet_since) = (Set::EMPTY, campaigner.ticks);

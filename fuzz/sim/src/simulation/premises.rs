@@ -145,8 +145,9 @@ impl<P: Parts> World<P> {
             let standing = node.raw.as_ref().map(|raw| raw.inspect().basic_status().standing);
             node.disks == 0 && standing != Some(Standing::CatchingUp)
         });
+        let intact = self.nodes_that(|node| node.disks == 0);
         let recovers = self.recovers_with(self.nodes_that(Node::remembers))
-            || is_new && has_voter(can_campaign) && all[0].is_quorum(self.nodes_that(|node| node.disks == 0))
+            || is_new && has_voter(can_campaign) && all.iter().all(|members| members.is_quorum(intact))
             || !has_voter(self.nodes_that(Node::is_forgetful)) && !self.has_forgotten_previous_voters();
         self.can_spare(Set::EMPTY) || recovers && !has_voter(self.nodes_that(|node| node.raw.is_none()))
     }

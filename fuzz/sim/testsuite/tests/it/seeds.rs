@@ -123,10 +123,21 @@ fn a_failure_is_reduced_to_a_short_schedule() {
 }
 
 /// These runs are too rare for a short search: a candidate with outdated members, a reply that the leader
-/// refuses before a transfer, and a founder that crashes before it rewrites its entries.
+/// refuses before a transfer, a founder that crashes before it rewrites its entries, a peer that loses its
+/// log or is added again while it waits for a snapshot, a new cluster that loses a disk while it shrinks, and
+/// pre-votes that are counted at a tick.
 #[test]
 fn rare_runs_violate_no_invariant() {
-    for seed in [1_100_522_114, 1_100_538_213, 1_300_078_075, 3_200_002_673] {
+    for seed in [
+        1_100_522_114,
+        1_100_538_213,
+        1_300_078_075,
+        3_200_002_673,
+        910_063_373,
+        910_009_436,
+        910_067_021,
+        910_080_247,
+    ] {
         run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
