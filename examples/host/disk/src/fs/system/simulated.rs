@@ -22,6 +22,7 @@ thread_local! {
 struct System {
     rng: Rng,
     fault: Option<Fault>,
+    has_faults: bool,
     /// The durable contents of the sectors that have changed since the last sync, by inode and offset.
     unsynced: BTreeMap<(u64, u64), BTreeMap<u64, [u8; SECTOR]>>,
 }
@@ -45,8 +46,16 @@ pub struct Guard(Option<System>);
 impl Guard {
     /// Begins the simulation.
     pub fn new(seed: u64) -> Guard {
-        let system = System { rng: Rng::with_seed(seed), fault: None, unsynced: BTreeMap::new() };
+        let system =
+            System { rng: Rng::with_seed(seed), fault: None, has_faults: true, unsynced: BTreeMap::new() };
         Guard(SYSTEM.replace(Some(system)))
+    }
+
+    /// Begins a simulation in which no write fails or is lost. It causes no reads of its own.
+    pub fn without_faults(seed: u64) -> Guard {
+        let guard = Guard::new(seed);
+        with(|system| system.has_faults = false);
+        guard
     }
 }
 
@@ -79,6 +88,9 @@ pub fn with_fault<T>(fault: Option<Fault>, run: impl FnOnce() -> T) -> T {
 
 pub(super) fn before_write(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     let result = with(|system| {
+        if !system.has_faults {
+            return Ok(());
+        }
         if system.fault == Some(Fault::Ended) {
             return Err(ended());
         }

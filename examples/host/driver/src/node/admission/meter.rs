@@ -117,7 +117,7 @@ impl Meter {
         }
         // A write may just miss a batch at `apply`, and at each of two checks. Fewer writes in flight
         // wouldn't save that time.
-        let least = if self.overload.is_some() { left.min(2 * base) } else { 4 * base };
+        let least = if self.overload.is_some() { left.min(4 * base) } else { 4 * base };
         let target = least.max(left / 2).min(max_time(base));
         let fitting = match self.rate {
             Some((writes, time)) => (writes as f64 * target.div_duration_f64(time.max(silence))) as usize,

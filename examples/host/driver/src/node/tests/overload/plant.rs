@@ -43,7 +43,7 @@ impl StateMachine for Count {
 pub(super) struct Costs {
     /// The leader's comes first. The last also holds for further nodes.
     pub(super) apply: [Duration; 3],
-    /// The share by which the commands of a batch are cheaper or dearer than that, at most.
+    /// The share by which a command is cheaper or dearer than that, at most.
     pub(super) spread: f64,
     /// The time for each batch, as for a database's commit.
     pub(super) batch: Duration,
@@ -67,6 +67,8 @@ pub(super) struct Plant {
     /// The node that receives nothing, and the one whose datagrams are lost.
     pub(super) deaf: Option<usize>,
     pub(super) mute: Option<usize>,
+    /// The time that the next command takes on each node, in place of the usual one.
+    pub(super) stalls: Vec<Option<Duration>>,
     pub(super) sent_bytes: u64,
     groups: Vec<GroupId>,
     rng: fastrand::Rng,
@@ -95,6 +97,7 @@ impl Plant {
             costs,
             deaf: None,
             mute: None,
+            stalls: vec![None; voters],
             sent_bytes: 0,
             groups: (0..groups).map(GroupId).collect(),
             rng: fastrand::Rng::with_seed(1),
@@ -103,7 +106,7 @@ impl Plant {
             calls: vec![(0, 0); voters],
             machines: (0..voters).map(|_| Default::default()).collect(),
             lanes: BTreeMap::new(),
-            files: (scratch(), Guard::new(1)),
+            files: (scratch(), Guard::without_faults(1)),
         };
         for node in 0..voters {
             plant.settings(node).bootstrap().unwrap();
@@ -231,13 +234,22 @@ impl Plant {
         while (!is_shared || self.machines[node].0 <= self.now)
             && let Some(job) = self.machines[node].1.pop_front()
         {
-            let apply = apply[node.min(2)].mul_f64(1.0 + spread * (2.0 * self.rng.f64() - 1.0));
-            let mut applier = self.nodes[node].engine.groups.all[&job.group].machine.lock::<Count>();
+            let group = &self.nodes[node].engine.groups.all[&job.group];
+            let mut applier = group.machine.lock::<Count>();
+            // A batch has one cost, so it must be the mean of its commands. Otherwise a long queue would pass
+            // in a single cheap batch, and the node that admits most would have the least work.
+            let commands = group.driver.raft().commit_index().since(applier.applied()).clamp(1, 16);
+            let draws = (0..commands).map(|_| 2.0 * self.rng.f64() - 1.0);
+            let usual = apply[node.min(2)].mul_f64(1.0 + spread * draws.sum::<f64>() / commands as f64);
+            let apply = self.stalls[node].unwrap_or(usual);
             applier.simulated_cost = Some((apply + check) * u32::from(!is_hidden));
             applier.simulated_check = check;
             applier.simulated_commit = batch;
             drop(applier);
             let (done, (checks, applies)) = (job.run(), CALLS.take());
+            if applies > 0 {
+                self.stalls[node] = None;
+            }
             self.machines[node].0 = self.now + check * checks + apply * applies + batch * applies.min(1);
             self.schedule(self.machines[node].0, node, Input::Done(done));
         }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use self::draw::{Disturbance, World};
 use self::trial::{Bill, Bills};
 use super::ms;
+use super::plant::Costs;
 
 /// The share of its capacity that an overloaded service must reach.
 const MIN_RATE: f64 = 0.85;
@@ -112,4 +113,24 @@ fn trouble_leaves_no_trace_and_admission_does_no_harm() {
     let (traces, failed) = (failed.iter().filter(|line| line.contains(TRACE)).count(), failed.len());
     println!("{failed} of {count} worlds fail, and {traces} of them keep a trace");
     assert!(failed <= tolerated(KNOWN_FAILURES, count) && traces <= tolerated(KNOWN_TRACES, count));
+}
+
+/// Fewer writes in flight make the batches smaller, but no quicker. So a low limit could confirm itself.
+#[test]
+fn an_overload_ends_although_each_batch_takes_a_quarter_of_the_timeout() {
+    let costs = Costs { batch: ms(75), sync: ms(5), delay: ms(1) / 10, is_shared: true, ..Costs::default() };
+    let world = World {
+        seed: 1,
+        voters: 3,
+        groups: 1,
+        costs,
+        command_bytes: 10,
+        clients: vec![2],
+        interval: ms(3),
+        timeout: ms(320),
+        disturbance: Disturbance::SlowCommand(ms(1_000)),
+        length: ms(1_000),
+    };
+    let Bills { during, after, .. } = trial::run(&world, false);
+    assert!(during.refused > 0 && after.refused + after.unknown == 0, "{during:?} {after:?}");
 }

@@ -133,11 +133,7 @@ impl Trial<'_> {
         let World { length, interval, costs, .. } = *self.world;
         match self.world.disturbance {
             Disturbance::SlowCommand(cost) => {
-                self.wait(2 * self.world.latency());
-                self.plant.costs.apply = [cost; 3];
-                self.write();
-                self.wait(self.world.latency());
-                self.plant.costs = costs;
+                self.plant.stalls.fill(Some(cost));
                 self.offer(length, interval);
             }
             Disturbance::SlowSpell(cost) => {
