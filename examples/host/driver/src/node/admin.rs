@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! on the caller's node                                     on a leader
-//! Administering ─► Joining ─► Errand ── Call ────────────► Serving ─► Errand ─► Local ─► the driver
+//! Administering ─► Joining ─► Errand ── Call ────────────► Serving ─► Local ─► the driver
 //!              ├─► Survey ───────────── MemberCall ──────► Serving ─► Findings
 //!              └─► Departure ────────── MemberCall ──────► Serving ─► Leaving ─► an Errand for each group
 //! ```

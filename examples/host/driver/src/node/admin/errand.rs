@@ -4,7 +4,6 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::NodeId;
 
 use super::local::Local;
 use super::operation::{Operation, decode_reply};
@@ -22,8 +21,6 @@ enum State {
 pub(super) struct Errand {
     group: GroupId,
     operation: Box<Operation>,
-    /// The node that has asked for it.
-    pub(super) from: NodeId,
     deadline: Duration,
     retries: AdminRetries,
     state: State,
@@ -37,7 +34,6 @@ impl Errand {
         let idempotent = matches!(operation, Operation::SetMember(_));
         Errand {
             group: scope.group,
-            from: cx.own.id,
             deadline: scope.deadline.unwrap_or(cx.timeout()),
             retries: AdminRetries::new(forwards, persists, idempotent),
             operation: Box::new(operation),
@@ -81,7 +77,7 @@ impl Errand {
             self.retries.forwards = false;
         }
         if leader == Some(cx.own.id) || !self.retries.forwards {
-            let local = Local::begin(cx, self.group, self.from, (*self.operation).clone(), self.deadline)?;
+            let local = Local::begin(cx, self.group, cx.own.id, (*self.operation).clone(), self.deadline)?;
             return Ok(State::Here(Box::new(local)));
         }
         // The leader gives up a little earlier, because only it knows the outcome.

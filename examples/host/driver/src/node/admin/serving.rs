@@ -1,17 +1,21 @@
 //! Carries out the call of another node, and replies.
 
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::errand::Errand;
 use super::leaving::Leaving;
+use super::local::Local;
 use super::operation::{Operation, encode_reply, to_json, unknown};
 use super::survey::Findings;
 use crate::driver::{AdminError, ReceivedCall};
 use crate::node::calls::context::{Class, Context, Next, OpenRequest, Scope};
 
 enum Work {
+    /// A single attempt with its deadline. The caller decides on further ones.
+    Local(Box<Local>, Duration),
     Errand(Errand),
     Leaving(Leaving),
     Done(Bytes),
@@ -33,16 +37,21 @@ impl Serving {
         match &operation {
             Operation::Leave(leave) => return Ok(Work::Leaving(Leaving::new(cx, leave, deadline))),
             Operation::Survey(question) => return Ok(Work::Done(to_json(&Findings::of(cx, question)))),
+            // A caller of 0.1.3 leaves the retries of this request to the leader.
+            Operation::Upgrade { .. } => {
+                let scope = Scope { deadline: Some(deadline), ..*scope };
+                return Ok(Work::Errand(Errand::new(cx, &scope, operation, true)));
+            }
             _ => {}
         }
-        let mut errand = Errand::new(cx, &Scope { deadline: Some(deadline), ..*scope }, operation, false);
-        errand.from = self.call.from;
-        Ok(Work::Errand(errand))
+        let local = Local::begin(cx, scope.group, self.call.from, operation, deadline)?;
+        Ok(Work::Local(Box::new(local), deadline))
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Poll<Result<Bytes, AdminError>> {
         let work = self.work.take().map_or_else(|| self.begin(cx, scope), Ok)?;
         match self.work.insert(work) {
+            Work::Local(local, deadline) => local.poll(cx, scope.group, *deadline),
             Work::Errand(errand) => errand.poll(cx),
             Work::Leaving(leaving) => leaving.poll(cx).map(|outcomes| Ok(to_json(&outcomes))),
             Work::Done(reply) => Poll::Ready(Ok(reply.clone())),
