@@ -8,6 +8,7 @@ mod memory;
 mod options;
 mod outages;
 mod overload;
+mod repair;
 mod space;
 mod transports;
 
@@ -110,10 +111,14 @@ impl World {
         world
     }
 
+    fn data_dir(&self, node: u64) -> std::path::PathBuf {
+        self.dir.path().join(node.to_string())
+    }
+
     fn settings(&self, node: u64, members: u64) -> NodeSettings {
         let members = (1..=members).map(|it| (it, format!("node:{it}")));
         let (mut settings, lines) =
-            (NodeSettings::new(node, self.dir.path().join(node.to_string()), members), self.log.0.clone());
+            (NodeSettings::new(node, self.data_dir(node), members), self.log.0.clone());
         settings.log = logging::with(logging::Level::Warning, move |_, line| {
             drop(lines.send(format!("{node}: {line}")))
         });
@@ -132,7 +137,7 @@ impl World {
 
     fn wipe(&mut self, node: u64) {
         self.nodes.remove(&node);
-        std::fs::remove_dir_all(self.dir.path().join(node.to_string())).unwrap();
+        std::fs::remove_dir_all(self.data_dir(node)).unwrap();
     }
 
     fn step(&mut self) {

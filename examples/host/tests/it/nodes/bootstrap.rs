@@ -58,21 +58,6 @@ async fn forgotten_voters_are_bootstrapped_later_but_one_with_a_lost_disk_is_not
 }
 
 #[tokio::test]
-async fn nodes_with_different_initial_voters_refuse_each_other() {
-    let site = Site::empty(1..=3).with(electing);
-    let mut all = [1, 2, 3].map(|number| site.settings(number));
-    all[0].members.remove(&3);
-    for settings in all {
-        settings.bootstrap().await.unwrap();
-    }
-    let nodes = site.start_voters::<InMemory>().await;
-    for node in &nodes {
-        until("the refusal", async || format!("{:?}", node.links()).contains("different members")).await;
-        assert_eq!(node.view().leader, None);
-    }
-}
-
-#[tokio::test]
 async fn nodes_that_were_each_bootstrapped_alone_are_told_how_to_correct_that() {
     let site = Site::empty(1..=2).with(electing);
     for number in [1, 2] {
@@ -94,19 +79,6 @@ async fn nodes_that_were_each_bootstrapped_alone_are_told_how_to_correct_that() 
         soon(node.ready()).await.unwrap();
         assert_eq!(status(node).await.conf_state.voters, [1, 2]);
     }
-}
-
-#[tokio::test]
-async fn any_listed_member_may_begin_alone_and_add_the_others() {
-    let site = Site::empty(1..=3).with(electing);
-    let mut alone = site.settings(3);
-    alone.members.clear();
-    alone.bootstrap().await.unwrap();
-    let nodes = site.start_voters::<InMemory>().await;
-    for number in [1, 2] {
-        until("the voter", async || nodes[2].add_voter(id(number), site.addr(number)).await.is_ok()).await;
-    }
-    count_to(&nodes[0], 1).await;
 }
 
 /// Adds a node that was bootstrapped with only itself and node 1.

@@ -52,26 +52,6 @@ pub(super) async fn lose_initial_voter(
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_disk_does_not_bootstrap_its_group_again() {
-    let site = Site::new(3).await.with(hasty);
-    lose_initial_voter(&site, site.start_voters().await, site.start(1)).await;
-}
-
-#[tokio::test]
-async fn a_group_begins_although_a_voter_lost_its_disk_before_the_first_election() {
-    let site = Site::new(3).await.with(hasty);
-    let mut nodes = site.start_voters::<InMemory>().await;
-    let groups = open(&nodes[..2], 7, &[1, 2, 3]).await;
-    lists(&nodes[2], &[7]).await;
-    until("all nodes", async || nodes[0].ready().await.is_ok()).await;
-    stop(nodes.pop()).await;
-    fs::remove_dir_all(site.data_dir(3)).unwrap();
-    let third = open::<InMemory>(&[site.start(3).await], 7, &[3]).await;
-    count_to(&groups[0], 1).await;
-    has_voters(&third[0], &[1, 2, 3]).await;
-}
-
-#[tokio::test]
 async fn a_deleted_group_leaves_all_nodes_and_does_not_come_back() {
     let site = Site::new(3).await.with(hasty);
     let mut nodes = site.start_voters::<InMemory>().await;

@@ -116,14 +116,3 @@ async fn nodes_that_are_damaged_in_different_places_are_merged() {
         assert_eq!(found, count);
     }
 }
-
-#[tokio::test]
-async fn a_failed_snapshot_is_retried_without_another_write() {
-    let (site, log) = (Site::new(1).await, Log::default());
-    let node = site.start_with::<InMemory>(1, |it| log.attach(it)).await;
-    // The first snapshot fails because a directory has the name of its temporary file.
-    fs::create_dir(site.data_dir(1).join("snapshot-0.tmp")).unwrap();
-    write(&node, 20).await;
-    until("the next snapshot", async || status(&node).await.snapshot >= 20).await;
-    assert_eq!(log.count(&["can't make a snapshot"]), 1);
-}

@@ -2,7 +2,6 @@
 
 use raft_host::backup::NewCluster;
 use raft_host::disk::Marks;
-use raft_host::health::ProblemKind;
 use raft_host::{ReadError, ReadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -31,16 +30,6 @@ pub(super) async fn run(site: &Site) -> Vec<Host<InMemory>> {
     nodes
 }
 
-/// Returns the handles to the first group, and those to the second.
-async fn run_two_groups(site: &Site) -> (Vec<Host<InMemory>>, Vec<Host<InMemory>>) {
-    let (nodes, mut groups) = (run(site).await, Vec::new());
-    for node in &nodes {
-        groups.push(node.group(SECOND, [1, 2, 3].map(id), InMemory::default()).await.unwrap());
-    }
-    fill(site, &groups, SECOND).await;
-    (nodes, groups)
-}
-
 pub(super) async fn caught_up<M: Kind>(node: &Host<M>) {
     until("the data", async || status(node).await.standing == "full" && node.read_stale(M::count) > 10).await;
 }
@@ -54,10 +43,6 @@ fn damage(site: &Site, number: usize, prefix: &str, how: fn(&Path)) {
 
 fn remove(path: &Path) {
     fs::remove_file(path).unwrap();
-}
-
-fn truncate(path: &Path) {
-    fs::File::options().write(true).open(path).unwrap().set_len(100).unwrap();
 }
 
 fn flip_last(path: &Path) {
@@ -78,26 +63,6 @@ async fn waits(mut settings: Settings, reason: &str) -> JoinHandle<Host<InMemory
 async fn cancel(task: JoinHandle<Host<InMemory>>) {
     task.abort();
     assert!(task.await.unwrap_err().is_cancelled());
-}
-
-#[tokio::test]
-async fn a_node_repairs_each_kind_of_file_up_to_the_limit() {
-    let site = Site::new(3).await.with(electing);
-    let mut nodes = run(&site).await;
-    let faults = [("log-", truncate as fn(&Path)), ("snapshot-0-", flip_last), ("IDENTITY", remove)];
-    for (count, (prefix, how)) in (1..).zip(faults) {
-        stop(nodes.pop()).await;
-        damage(&site, 3, prefix, how);
-        nodes.push(site.start(3).await);
-        caught_up(&nodes[2]).await;
-        assert_eq!(marks(&site, 3).set_aside().count, count);
-    }
-    until("the alert", async || nodes[2].health().await.has(ProblemKind::RepairLimit)).await;
-    stop(nodes.pop()).await;
-    damage(&site, 3, "log-", remove);
-    let waiting = waits(site.settings(3), "which is the limit").await;
-    fs::remove_dir_all(site.data_dir(3).join("set-aside-1")).unwrap();
-    caught_up(&soon(waiting).await.unwrap()).await;
 }
 
 #[tokio::test]
@@ -131,72 +96,6 @@ async fn a_child_process_does_not_keep_the_port_of_a_cancelled_start() {
         while !child.is_finished() {
             cancel(waits(site.settings(1), "the repair waits").await).await;
         }
-    }
-}
-
-#[tokio::test]
-async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
-    for voters in [1, 2] {
-        let site = Site::new(voters).await.with(electing);
-        let mut nodes = run(&site).await;
-        stop(nodes.pop()).await;
-        damage(&site, voters, "log-", remove);
-        match site.try_start::<InMemory>(voters).await {
-            Ok(node) => caught_up(&node).await,
-            Err(error) => assert!(error.to_string().contains("recover the cluster"), "{error}"),
-        }
-        assert_eq!(marks(&site, voters).set_aside().count, voters - 1);
-    }
-}
-
-#[tokio::test]
-async fn a_repair_waits_for_each_group_and_bootstraps_none() {
-    let site = Site::new(3).await.with(electing);
-    let (mut nodes, mut groups) = run_two_groups(&site).await;
-    groups.truncate(1);
-    stop(nodes.drain(1..)).await;
-    nodes.push(site.start(2).await);
-    damage(&site, 3, "snapshot-1-", flip_last);
-    let mut alone = site.settings(3);
-    alone.vouch = true;
-    alone.members.retain(|id, _| *id == 3);
-    let waiting = waits(alone, "group 1 has no healthy majority").await;
-    groups.push(nodes[1].group(SECOND, [], InMemory::default()).await.unwrap());
-    let third = soon(waiting).await.unwrap();
-    caught_up(&third).await;
-    stop(nodes).await;
-    let status = status(&third.group(SECOND, [id(3)], InMemory::default()).await.unwrap()).await;
-    assert_eq!((status.standing.as_str(), status.conf_state.voters), ("blank", Vec::new()));
-}
-
-#[tokio::test]
-async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
-    let site = Site::new(3).await.with(electing);
-    let (mut nodes, mut groups) = run_two_groups(&site).await;
-    groups.pop();
-    stop(nodes.pop()).await;
-    remove_voter(&groups[0], 3).await;
-    damage(&site, 3, "log-", remove);
-    caught_up(&site.start::<InMemory>(3).await).await;
-}
-
-#[tokio::test]
-async fn a_group_without_another_voter_blocks_a_repair_until_it_is_deleted() {
-    for loses_manifest in [false, true] {
-        let site = Site::new(3).await.with(electing);
-        let mut nodes = run(&site).await;
-        drop(nodes[2].group(SECOND, [id(3)], InMemory::default()).await.unwrap());
-        until("the manifest", async || marks(&site, 3).manifest().contains(SECOND)).await;
-        // This travels with the news that the group has begun, or after it.
-        until("the list", async || nodes[2].delete_group(GroupId(9)).await.is_ok()).await;
-        stop(nodes.pop()).await;
-        damage(&site, 3, "log-", remove);
-        if loses_manifest {
-            damage(&site, 3, "MANIFEST", remove);
-        }
-        let waiting = waits(site.settings(3), "group 1 has no healthy majority").await;
-        until("the deletion", async || nodes[0].delete_group(SECOND).await.is_ok()).await;
-        caught_up(&soon(waiting).await.unwrap()).await;
     }
 }
 
@@ -384,13 +283,6 @@ async fn one_old_node_stops_no_established_cluster_and_two_stop_no_restored_one(
         stop(old).await;
         fs::remove_dir_all(site.data_dir(1)).unwrap();
     }
-}
-
-#[tokio::test]
-async fn a_node_without_a_manifest_waits_for_the_peers_in_its_settings() {
-    let site = Site::new(3).await;
-    damage(&site, 1, "IDENTITY", flip_last);
-    cancel(waits(site.settings(1), "has no healthy majority").await).await;
 }
 
 /// Runs itself again for each fault, because the supervisor ends or replaces its process.

@@ -30,7 +30,7 @@ impl World {
         self.nodes[&node].health().problem(ProblemKind::Duplicate).map(ToString::to_string)
     }
 
-    fn repairs(&self, addr: u64) -> usize {
+    pub(super) fn repairs(&self, addr: u64) -> usize {
         Marks::of(&self.dir.path().join(addr.to_string())).set_aside().count
     }
 }

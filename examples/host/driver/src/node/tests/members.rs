@@ -21,7 +21,7 @@ impl World {
         self.ask(on, |done| Request::remove(id(node), done))
     }
 
-    fn add_group(&mut self, group: u64, nodes: &[u64], voters: &[u64]) {
+    pub(super) fn add_group(&mut self, group: u64, nodes: &[u64], voters: &[u64]) {
         for node in nodes {
             let voters = voters.iter().copied().map(id);
             self.nodes.get_mut(node).unwrap().add_group(GroupId(group), voters, Text::default()).unwrap();
@@ -30,7 +30,7 @@ impl World {
     }
 
     /// Returns the voters and the learners.
-    fn members(&mut self, on: u64, group: u64) -> [Vec<u64>; 2] {
+    pub(super) fn members(&mut self, on: u64, group: u64) -> [Vec<u64>; 2] {
         self.run(1);
         let members = self.nodes[&on].status(GroupId(group)).unwrap().conf_state;
         [members.voters, members.learners]
@@ -297,4 +297,31 @@ fn a_follower_that_asks_for_a_transfer_is_chosen_last() {
     world.run(3);
     world.ask(asker, |done| Request::transfer(None, done)).unwrap();
     assert_eq!(world.nodes[&leader].view(FIRST).unwrap().leader, Some(id(asker)));
+}
+
+#[test]
+fn nodes_with_different_initial_voters_refuse_each_other() {
+    let mut world = World::empty();
+    for (node, voters) in [(1, 2), (2, 3), (3, 3)] {
+        world.settings(node, voters).bootstrap().unwrap();
+        world.start(node, 3);
+    }
+    world.run(10);
+    assert!(world.nodes.values().all(|node| node.view(FIRST).unwrap().leader.is_none()));
+    assert!(world.lines_of(1).concat().contains("different members"));
+}
+
+#[test]
+fn any_listed_member_may_begin_alone_and_add_the_others() {
+    let mut world = World::empty();
+    let mut alone = world.settings(3, 3);
+    alone.members.retain(|id, _| *id == 3);
+    alone.bootstrap().unwrap();
+    for node in 1..=3 {
+        world.start(node, 3);
+    }
+    for node in [1, 2] {
+        world.set_member(3, member(node, &format!("node:{node}"))).unwrap();
+    }
+    assert_eq!(world.write(1, "a"), Ok(1));
 }
