@@ -7,7 +7,6 @@
 //! ```
 
 mod handle;
-mod untyped;
 
 // The methods of `Host`.
 mod clients;

@@ -70,6 +70,7 @@ pub mod internal {
     pub use crate::disk::internal::directory;
     pub use crate::disk::internal::members;
     pub use crate::disk::platform::{self, needs_open_files};
+    pub use crate::machine::Untyped;
     pub use crate::node::admin::catch_up::CatchUp;
     pub use crate::node::admin::operation::{Operation, from_json};
     pub use crate::node::admin::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
@@ -80,7 +81,7 @@ pub mod internal {
     pub use crate::node::error::caught;
     pub use crate::node::files::bootstrap::Bootstrap;
     pub use crate::node::files::directory::Directory;
-    pub use crate::node::files::log_queue::{LogQueue, LogTask, LogWritten};
+    pub use crate::node::files::log_queue::{LogQueue, LogTask};
     pub use crate::node::files::waiting::{Start, Waiting};
     pub use crate::node::job::Pace;
     pub use crate::node::request::AnyRequest;

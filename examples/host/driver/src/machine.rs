@@ -10,6 +10,7 @@ mod profile;
 mod record;
 mod sessions;
 mod stopwatch;
+mod untyped;
 
 pub use batch::Batch;
 pub(crate) use batch::Command;
@@ -24,3 +25,4 @@ pub(crate) use record::Bookmark;
 pub use record::Record;
 pub(crate) use sessions::{CLIENTS, FORGOTTEN, Sessions};
 pub(crate) use stopwatch::Stopwatch;
+pub use untyped::Untyped;

@@ -83,6 +83,8 @@
 //!
 //! One more machine, the reference, applies each committed command once and has no faults. After a run
 //! without a [service](Simulation::service), it tries up to 1,000 more alone, in case a rare one panics.
+//! Meanwhile it takes and restores snapshots, a few bytes at a time. So you must use `write_all` and
+//! `read_exact`, as on a real node with a large state.
 //!
 //! - After each batch, snapshot and start, a node has the reference's state at the same index.
 //! - A change of the members whose error promises no effect has none in any group, also later.
@@ -136,9 +138,9 @@
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
 //!
-//! The further commands of the reference reach no snapshot. So if a snapshot might lose a rare value,
-//! make that value frequent in `command`. A failure that depends on a clock or on the order of a `HashMap`
-//! may not repeat in every replay.
+//! The reference takes fewer snapshots as its state grows, and only one of a machine on disk. So if a
+//! snapshot might lose a rare value that is soon overwritten, make that value frequent in `command`. A
+//! failure that depends on a clock or on the order of a `HashMap` may not repeat in every replay.
 //!
 //! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a
 //! crash.
@@ -155,6 +157,7 @@ mod changes;
 mod clients;
 mod cluster;
 mod damage;
+mod difference;
 mod files;
 mod healthy;
 mod history;
@@ -171,6 +174,7 @@ mod reference;
 mod remembered;
 mod replica;
 mod requests;
+mod runner;
 mod script;
 #[cfg(test)]
 pub(crate) mod scripted;
@@ -181,6 +185,8 @@ mod slots;
 mod subject;
 mod trail;
 mod trials;
+mod trickle;
+mod typed;
 
 use std::fmt::Debug;
 use std::io;
@@ -202,7 +208,8 @@ pub use settings::Remedy;
 ///
 /// - `open` returns a node's machine, as you pass it to `Host::group`. It is called at
 ///   each start, with the node's own directory, which is temporary and empty at first.
-/// - `command` returns a random command. Those that the machine's `check` refuses are skipped.
+/// - `command` returns a random command. Those that the machine's `check` refuses are skipped, and counted in
+///   [`Report::refused_by_check`].
 /// - `view` returns a copy or a digest of everything in the state that must be equal on all nodes.
 ///
 /// # Errors

@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::Deref;
+use std::pin::Pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_driver::driver::{View, WriteRetries};
-use raft_driver::internal::{Directory, HostEvent, Query};
+use raft_driver::internal::{Directory, HostEvent, Query, Untyped};
 use raft_driver::{GroupId, Machine};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
@@ -53,7 +55,7 @@ const RETRY: Duration = Duration::from_millis(20);
 /// The [crate's front page](crate) has the `Counter`, and a cluster of three.
 pub struct Host<M: Machine> {
     pub(super) machine: PhantomData<fn() -> M>,
-    pub(super) node: Arc<Common>,
+    pub(super) node: SharedNode,
     pub(super) group: Arc<SharedGroup>,
     pub(super) forwarding: Forwarding,
     /// Stops the node when its last clone is dropped.
@@ -87,6 +89,26 @@ pub(crate) struct Common {
     pub(super) stranger: Mutex<Option<PeerLink>>,
 }
 
+/// A reference to [`Common`]. It is a trait object, or each user's crate would compile the code that drops a
+/// whole node.
+#[derive(Clone)]
+pub(super) struct SharedNode(pub(super) Arc<dyn std::borrow::Borrow<Common> + Send + Sync>);
+
+impl Deref for SharedNode {
+    type Target = Common;
+
+    #[inline]
+    fn deref(&self) -> &Common {
+        (*self.0).borrow()
+    }
+}
+
+/// A future that is compiled in this crate. The body of an `async fn` is compiled in the crate that awaits
+/// it, even if it isn't generic. So the larger methods of `Host` only call a function that returns this.
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// A [`Boxed`] future for the methods whose own future is `Sync`.
+pub(super) type SyncBoxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
+
 impl<M: Machine> Clone for Host<M> {
     fn clone(&self) -> Host<M> {
         Host {
@@ -107,10 +129,14 @@ impl<M: Machine> fmt::Debug for Host<M> {
 }
 
 impl<M: Machine> Host<M> {
-    /// Converts between the user's type and [`Untyped`](super::untyped::Untyped).
+    /// Converts between the user's type and [`Untyped`].
     pub(super) fn cast<N: Machine>(self) -> Host<N> {
         let Host { machine: _, node, group, forwarding, stop_guard } = self;
         Host { machine: PhantomData, node, group, forwarding, stop_guard }
+    }
+
+    pub(super) fn untyped(&self) -> Host<Untyped> {
+        self.clone().cast()
     }
 
     /// Returns the time at which a request that begins now must end.
@@ -141,11 +167,7 @@ impl<M: Machine> Host<M> {
 
     /// Like `may_retry`, for a read or a write.
     pub(super) async fn may_resend(&self, before: View, deadline: Instant, fail_fast: bool) -> bool {
-        tokio::select! {
-            biased;
-            _ = self.when(|now| now.excludes(self.node.directory.id)), if fail_fast => false,
-            may = self.may_retry(before, deadline) => may && WriteRetries::has_time(deadline - Instant::now()),
-        }
+        may_resend(self.untyped(), before, deadline, fail_fast).await
     }
 
     /// Asks this group. Returns `None` if it doesn't run.
@@ -166,4 +188,19 @@ impl<M: Machine> Host<M> {
             .ok()?;
         answered.await.ok()
     }
+}
+
+fn may_resend(
+    host: Host<Untyped>,
+    before: View,
+    deadline: Instant,
+    fail_fast: bool,
+) -> SyncBoxed<'static, bool> {
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            _ = host.when(|now| now.excludes(host.node.directory.id)), if fail_fast => false,
+            may = host.may_retry(before, deadline) => may && WriteRetries::has_time(deadline - Instant::now()),
+        }
+    })
 }

@@ -100,6 +100,7 @@ fn a_machine_with_equal_and_refused_commands_and_without_a_codec_passes() {
     let sum = pass(1_000_000, |seed| simulate(seed, |_| Ok(Counter::in_memory()), command, |it| it.count));
     assert_eventful(&sum);
     assert_eq!(sum(|it| it.repeated), 0);
+    assert!(sum(|it| it.refused_by_check) > sum(|it| it.commands) / 2);
 }
 
 #[test]
@@ -131,6 +132,18 @@ fn wrong_outputs_are_found() {
     let mut failures = (1..=40).filter_map(|seed| chain(seed, Some(Bug::HiddenState)).err());
     assert!(failures.any(|failure| failure.reason.contains("and applying each command once gives")));
     find("it repeats a `write_once` whose output was", |seed| chain(seed, Some(Bug::LossyCodec)));
+}
+
+#[test]
+fn short_reads_and_writes_of_snapshots_are_found_in_a_small_state() {
+    for bug in [Bug::ShortRead, Bug::ShortWrite] {
+        find("use `write_all` and `read_exact`", |seed| chain(seed, Some(bug)));
+    }
+}
+
+#[test]
+fn a_check_that_reads_the_state_is_named() {
+    find("`check` must depend only on the command", |seed| chain(seed, Some(Bug::StatefulCheck)));
 }
 
 #[test]

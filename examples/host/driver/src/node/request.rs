@@ -202,6 +202,12 @@ impl<M: Machine> Request<M> {
         self
     }
 
+    /// Hides the type, for a node that runs an `M` behind an untyped handle.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn untyped(self) -> Request<crate::machine::Untyped> {
+        Request { any: self.any, machine: PhantomData }
+    }
+
     fn new(call: impl OpenRequest + 'static) -> Self {
         Request { any: AnyRequest::new(Box::new(call)), machine: PhantomData }
     }

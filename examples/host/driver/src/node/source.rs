@@ -30,8 +30,15 @@ impl<'a, M> From<MachineSource<'a, M>> for AnySource<'a> {
 }
 
 impl<M: Machine> MachineSource<'_, M> {
-    pub(crate) fn of(machine: M) -> Self {
+    fn of(machine: M) -> Self {
         MachineSource { any: AnySource::of(NewMachine::new(machine)), machine: PhantomData }
+    }
+}
+
+#[cfg(feature = "simulation")]
+impl MachineSource<'_, crate::machine::Untyped> {
+    pub(crate) fn untyped(machine: NewMachine) -> Self {
+        MachineSource { any: AnySource::of(machine), machine: PhantomData }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The calls that clients wait for, and the checks of their outcomes.
 
-use std::fmt::Debug;
+use std::any::Any;
 
 use bytes::Bytes;
 use raft_core::ReadError;
@@ -11,8 +11,8 @@ use super::outcome::{Check, Mark, Report};
 use super::place::Place;
 use super::reference::Reference;
 use super::remembered::Effect;
-use super::subject::Comparable;
-use crate::machine::{Envelope, Machine};
+use super::subject::{Output, WriteResult};
+use crate::machine::Envelope;
 use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
 use crate::request::write::{Applied, Write, WriteError};
 
@@ -21,7 +21,26 @@ pub(super) fn unstamped(command: &Bytes) -> Bytes {
     Envelope::open(command).map_or_else(|| command.clone(), |(envelope, inner)| envelope.id.wrap(&inner))
 }
 
-struct WriteCall<T> {
+/// Receives the outcome of a write once it is checked.
+pub(super) type Caller = Box<dyn FnOnce(WriteResult) + Send + Sync>;
+
+/// Returns a caller, and the channel in which it gives the output its type back.
+pub(super) fn typed_caller<T: Output>() -> (Caller, Receiver<Result<Applied<T>, WriteError>>) {
+    let (sender, receiver) = oneshot::channel();
+    let caller = |result: WriteResult| match result {
+        Ok(Applied { term, index, output }) => {
+            let output: Box<dyn Any> = output;
+            debug_assert!(output.is::<T>(), "all writes of a run have one type of output");
+            if let Ok(output) = output.downcast() {
+                let _ = sender.send(Ok(Applied { term, index, output: *output }));
+            }
+        }
+        Err(error) => drop(sender.send(Err(error))),
+    };
+    (Box::new(caller), receiver)
+}
+
+struct WriteCall {
     number: u64,
     node: Place,
     /// The command with its id, but [without a stamp](unstamped).
@@ -29,9 +48,9 @@ struct WriteCall<T> {
     /// The last index that was committed before the call.
     after: Index,
     is_forwarded: bool,
-    outcome: Receiver<Result<Applied<T>, WriteError>>,
+    outcome: Receiver<WriteResult>,
     /// The service, if the write is its own.
-    caller: Option<Sender<Result<Applied<T>, WriteError>>>,
+    caller: Option<Caller>,
 }
 
 struct ReadCall {
@@ -48,16 +67,16 @@ pub(super) enum Ended {
     Read(Result<(), ReadError>),
 }
 
-/// The unfinished calls. `T` is the output of a command.
-pub(super) struct Clients<T> {
-    writes: Vec<WriteCall<T>>,
+/// The unfinished calls.
+pub(super) struct Clients {
+    writes: Vec<WriteCall>,
     reads: Vec<ReadCall>,
     written: u64,
     ledger: Ledger,
 }
 
-impl<T: Debug> Clients<T> {
-    pub(super) fn new() -> Clients<T> {
+impl Clients {
+    pub(super) fn new() -> Clients {
         Clients { writes: Vec::new(), reads: Vec::new(), written: 0, ledger: Ledger::default() }
     }
 
@@ -68,7 +87,7 @@ impl<T: Debug> Clients<T> {
         command: Bytes,
         after: Index,
         is_forwarded: bool,
-    ) -> Write<T> {
+    ) -> Write<Box<dyn Output>> {
         self.written += 1;
         self.ledger.on_sent(&command);
         let (number, (answer, outcome)) = (self.written, oneshot::channel());
@@ -85,7 +104,7 @@ impl<T: Debug> Clients<T> {
     }
 
     /// Passes the outcome of the latest write on, once it is checked.
-    pub(super) fn report_last_to(&mut self, caller: Sender<Result<Applied<T>, WriteError>>) {
+    pub(super) fn report_last_to(&mut self, caller: Caller) {
         if let Some(call) = self.writes.last_mut() {
             call.caller = Some(caller);
         }
@@ -117,10 +136,10 @@ impl<T: Debug> Clients<T> {
     }
 
     /// Checks and returns the calls that have ended on a node, whose machine has applied this index.
-    pub(super) fn collect<M: Machine<Output = T>, V: Comparable>(
+    pub(super) fn collect(
         &mut self,
         (node, applied): (Place, Index),
-        reference: &Reference<'_, M, V>,
+        reference: &Reference<'_>,
         report: &mut Report,
     ) -> Check<Vec<Ended>> {
         let mut ended = Vec::new();
@@ -141,7 +160,7 @@ impl<T: Debug> Clients<T> {
             let index = outcome.as_ref().map(|done| done.index).map_err(WriteError::clone);
             ended.push(Ended::Write(call.number, call.command, index));
             if let Some(caller) = call.caller {
-                let _ = caller.send(outcome);
+                caller(outcome);
             }
         }
         while let Some((call, outcome)) =
@@ -167,12 +186,12 @@ impl<T: Debug> Clients<T> {
         Ok(ended)
     }
 
-    fn check_applied<M: Machine<Output = T>, V: Comparable>(
+    fn check_applied(
         &mut self,
-        call: &WriteCall<T>,
-        &Applied { term, index, ref output }: &Applied<T>,
+        call: &WriteCall,
+        &Applied { term, index, ref output }: &Applied<Box<dyn Output>>,
         applied: Index,
-        reference: &Reference<'_, M, V>,
+        reference: &Reference<'_>,
         report: &mut Report,
     ) -> Check {
         let committed = reference.command_at(index).filter(|committed| {
@@ -202,11 +221,11 @@ impl<T: Debug> Clients<T> {
         }
     }
 
-    fn check_error<M: Machine<Output = T>, V: Comparable>(
+    fn check_error(
         &mut self,
-        call: &WriteCall<T>,
+        call: &WriteCall,
         error: &WriteError,
-        reference: &Reference<'_, M, V>,
+        reference: &Reference<'_>,
         report: &mut Report,
     ) -> Check {
         let told = format!("write {} on {} failed with \"{error}\"", call.number, call.node);

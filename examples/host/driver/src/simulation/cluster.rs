@@ -6,7 +6,7 @@ mod jobs;
 mod lifecycle;
 mod traffic;
 
-use std::fmt::{self, Debug};
+use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,10 +24,10 @@ use super::place::Place;
 use super::reference::Reference;
 use super::replica::Replica;
 use super::settings::{QUICK, Settings};
-use super::subject::{Comparable, Subject};
+use super::subject::Subject;
 use super::trail::Trail;
 use crate::driver::Write;
-use crate::machine::{self, Machine};
+use crate::machine::{self, Untyped};
 use crate::node::{Action, Input, Job, Request, WritePolicy};
 
 /// Something that happens on a node later.
@@ -38,17 +38,17 @@ enum Timer {
 }
 
 /// The clients of a group, and the truth about it.
-pub(super) struct Group<'a, M: Machine, V> {
-    pub(super) clients: Clients<M::Output>,
-    pub(super) reference: Reference<'a, M, V>,
+pub(super) struct Group<'a> {
+    pub(super) clients: Clients,
+    pub(super) reference: Reference<'a>,
 }
 
 /// The nodes, the network between them, and their clients.
-pub(super) struct Cluster<'a, M: Machine, V> {
+pub(super) struct Cluster<'a> {
     hardware: Hardware<Envelope, (NodeId, Timer)>,
-    pub(super) nodes: Vec<Node<M>>,
-    pub(super) groups: Vec<Group<'a, M, V>>,
-    pub(super) subject: &'a Subject<'a, M, V>,
+    pub(super) nodes: Vec<Node>,
+    pub(super) groups: Vec<Group<'a>>,
+    pub(super) subject: &'a dyn Subject,
     pub(super) settings: Settings,
     pub(super) network: Network,
     /// The calls that have ended since the script last took them.
@@ -68,19 +68,19 @@ fn about(at: Place) -> impl Fn(String) -> String {
     move |problem| format!("{at} {problem}")
 }
 
-impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
+impl<'a> Cluster<'a> {
     /// Creates nodes that are down, and bootstraps the voters. They keep their files below `root`.
     pub(super) fn new(
-        subject: &'a Subject<'a, M, V>,
+        subject: &'a dyn Subject,
         settings: Settings,
         root: &Path,
         trail: &'a mut Trail,
     ) -> Check<Self> {
         let mut rng = Rng::with_seed(settings.seed);
         let node = |id| {
-            let is_old = subject.version.is_some() && M::KNOWN_COMMANDS > 1 && rng.bool();
+            let is_old = subject.has_versions() && subject.profile().commands > 1 && rng.bool();
             let files = Files(root.join(format!("node-{id}")));
-            Node::new(id, files, &settings, M::KNOWN_COMMANDS - u32::from(is_old))
+            Node::new(id, files, &settings, subject.profile().commands - u32::from(is_old))
         };
         let group = |group| {
             let directory = Files(root.join("reference")).machine(group).map_err(unusable)?;
@@ -122,15 +122,15 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         self.note(event);
     }
 
-    pub(super) fn node(&self, id: NodeId) -> &Node<M> {
+    pub(super) fn node(&self, id: NodeId) -> &Node {
         &self.nodes[slot(id)]
     }
 
-    pub(super) fn node_mut(&mut self, id: NodeId) -> &mut Node<M> {
+    pub(super) fn node_mut(&mut self, id: NodeId) -> &mut Node {
         &mut self.nodes[slot(id)]
     }
 
-    fn process(&mut self, id: NodeId) -> Option<&mut Process<M>> {
+    fn process(&mut self, id: NodeId) -> Option<&mut Process> {
         self.node_mut(id).process.as_deref_mut()
     }
 
@@ -200,11 +200,11 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     /// Passes an input to a node, unless it is down, and does the work that results.
-    pub(super) fn input(&mut self, id: NodeId, input: Input<M>) -> Check {
+    pub(super) fn input(&mut self, id: NodeId, input: Input<Untyped>) -> Check {
         self.inputs(id, [input])
     }
 
-    pub(super) fn inputs(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input<M>>) -> Check {
+    pub(super) fn inputs(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input<Untyped>>) -> Check {
         let now = self.clock();
         if let Some(process) = self.process(id) {
             inputs.into_iter().for_each(|input| process.node.handle(now, input));
@@ -213,22 +213,28 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     /// Returns the request for a write whose outcome is checked. `command` may begin with an id.
-    pub(super) fn write_request(&mut self, at: Place, command: &Bytes, policy: WritePolicy) -> Request<M> {
+    pub(super) fn write_request(
+        &mut self,
+        at: Place,
+        command: &Bytes,
+        policy: WritePolicy,
+    ) -> Request<Untyped> {
         let is_forwarded = self.replica(at).is_some_and(|it| !it.leads());
         let Group { clients, reference } = &mut self.groups[at.group];
         let Write { number, answer, .. } =
             clients.write(at, unstamped(command), reference.last(), is_forwarded);
-        let (command, policy) = match machine::Envelope::open(command).filter(|_| M::OUTPUTS.is_some()) {
-            Some((envelope, inner)) => {
-                self.note(format_args!("write {number} on {at}: {inner:?}, {:?}", envelope.id));
-                (inner, policy.id(envelope.id))
-            }
-            None => {
-                self.note(format_args!("write {number} on {at}: {command:?}"));
-                (command.clone(), policy)
-            }
-        };
-        Request::write_with(command, policy, |outcome| drop(answer.send(outcome))).in_group(at.group_id())
+        let (command, policy) =
+            match machine::Envelope::open(command).filter(|_| self.subject.profile().has_codec) {
+                Some((envelope, inner)) => {
+                    self.note(format_args!("write {number} on {at}: {inner:?}, {:?}", envelope.id));
+                    (inner, policy.id(envelope.id))
+                }
+                None => {
+                    self.note(format_args!("write {number} on {at}: {command:?}"));
+                    (command.clone(), policy)
+                }
+            };
+        self.subject.write(command, policy, answer).in_group(at.group_id())
     }
 
     /// Returns the time for which a node remains suspended.

@@ -1,7 +1,5 @@
 //! The faults that cost a node its data: damaged files, a wiped disk, and a restored copy.
 
-use std::fmt::Debug;
-
 use raft_proto::NodeId;
 use raft_sim::choices::Choices;
 
@@ -9,17 +7,11 @@ use super::cluster::Cluster;
 use super::files::{Harm, remove, unusable};
 use super::outcome::{Check, Mark};
 use super::settings::Remedy;
-use super::subject::Comparable;
 use crate::health::ProblemKind;
-use crate::machine::Machine;
 use crate::repair::MAX_SET_ASIDE;
 
 /// Injects one of the faults, if the cluster must survive that without an operator.
-pub(super) fn inject<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-    choices: &mut Choices<'_>,
-) -> Check {
+pub(super) fn inject(cluster: &mut Cluster<'_>, id: NodeId, choices: &mut Choices<'_>) -> Check {
     let kind = choices.below(10);
     if !can_spare(cluster, id)? {
         return Ok(());
@@ -32,7 +24,7 @@ pub(super) fn inject<M: Machine<Output: Debug>, V: Comparable>(
     match kind {
         3 => harm(cluster, id, Harm::FlippedBit, Mark::FlippedAtStart)?,
         4 => harm(cluster, id, Harm::Truncated, Mark::TruncatedFile)?,
-        5 if M::IS_ON_DISK && cluster.rng.bool() => {
+        5 if cluster.subject.profile().is_on_disk && cluster.rng.bool() => {
             cluster.note(format_args!("node {id} loses the files of its state machines"));
             remove(&cluster.node(id).files.machines()).map_err(unusable)?;
         }
@@ -49,10 +41,7 @@ pub(super) fn inject<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Returns whether this member runs and may be repaired once more, and all others have their data.
-fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-) -> Check<bool> {
+fn can_spare(cluster: &mut Cluster<'_>, id: NodeId) -> Check<bool> {
     if cluster.settings.groups().any(|group| cluster.settled_voters(group).is_none()) {
         return Ok(false);
     }
@@ -73,11 +62,7 @@ fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Returns whether a node has been healthy with intact files since its last damage.
-pub(super) fn has_recovered<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-    has_ended: bool,
-) -> Check<bool> {
+pub(super) fn has_recovered(cluster: &mut Cluster<'_>, id: NodeId, has_ended: bool) -> Check<bool> {
     let node = cluster.node_mut(id);
     if node.is_damaged && node.fault().is_none() {
         node.is_damaged = !node.files.is_intact(has_ended).map_err(unusable)?;
@@ -85,12 +70,7 @@ pub(super) fn has_recovered<M: Machine<Output: Debug>, V: Comparable>(
     Ok(!node.is_damaged)
 }
 
-fn harm<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-    harm: Harm,
-    mark: Mark,
-) -> Check {
+fn harm(cluster: &mut Cluster<'_>, id: NodeId, harm: Harm, mark: Mark) -> Check {
     let mut rng = cluster.rng.fork();
     let name = cluster.node(id).files.damage(harm, &mut rng).map_err(unusable)?;
     cluster.mark(mark, format_args!("the file {name} of node {id} is damaged: {harm:?}"));
@@ -99,10 +79,7 @@ fn harm<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Deletes all files of a node that is down. It will start as one that joins.
-pub(super) fn wipe<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-) -> Check {
+pub(super) fn wipe(cluster: &mut Cluster<'_>, id: NodeId) -> Check {
     cluster.mark(Mark::WipedDisk, format_args!("the disk of node {id} is wiped"));
     cluster.node_mut(id).bootstraps = false;
     cluster.node_mut(id).is_wiped = true;
@@ -110,10 +87,7 @@ pub(super) fn wipe<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Copies the files of a node, unless they are damaged.
-pub(super) fn back_up<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-) -> Check {
+pub(super) fn back_up(cluster: &mut Cluster<'_>, id: NodeId) -> Check {
     if cluster.node(id).is_damaged {
         return Ok(());
     }
@@ -130,10 +104,7 @@ pub(super) fn back_up<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Stops a node and replaces its files by their last copy. Returns whether there is one.
-pub(super) fn restore<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-) -> Check<bool> {
+pub(super) fn restore(cluster: &mut Cluster<'_>, id: NodeId) -> Check<bool> {
     let Some(histories) = cluster.node(id).copied.clone() else { return Ok(false) };
     cluster.crash(id)?;
     cluster.reset_connections(id)?;

@@ -1,6 +1,5 @@
 //! Checks that a healthy cluster gives each request a definite and right answer, on any member.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use raft_proto::NodeId;
@@ -12,9 +11,7 @@ use super::overload;
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{TICK, address};
-use super::subject::Comparable;
 use crate::driver::{AdminError, Member, WriteError};
-use crate::machine::Machine;
 use crate::node::{Input, Request};
 use crate::oneshot;
 
@@ -27,9 +24,9 @@ const PATIENCE: u64 = 200;
 
 /// Makes the requests. Only a change of the leader, or a snapshot that covers a write, excuses a vague
 /// answer.
-pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
+pub(super) fn check(requests: &mut Requests<'_>) -> Check {
     let members = requests.cluster.members();
-    let marks = |requests: &Requests<'_, M, V>| {
+    let marks = |requests: &Requests<'_>| {
         let replicas = members.iter().map(|at| requests.cluster.replica(*at));
         let views = Vec::from_iter(replicas.map(|it| it.map(|it| it.driver.view())));
         (views, requests.cluster.report.installed)
@@ -49,10 +46,7 @@ pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Req
 }
 
 /// Describes the first wrong answer.
-fn make_requests<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    members: &[Place],
-) -> Check<Option<String>> {
+fn make_requests(requests: &mut Requests<'_>, members: &[Place]) -> Check<Option<String>> {
     let Some((asked, absent)) = members.iter().rfind(|at| at.group == 0).zip(NodeId::new(99)) else {
         return Ok(None);
     };

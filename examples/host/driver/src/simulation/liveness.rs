@@ -1,7 +1,6 @@
 //! Checks that everything finishes once the faults have ended.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use raft_core::ReadMode;
 
@@ -12,8 +11,6 @@ use super::outcome::Check;
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::TICK;
-use super::subject::Comparable;
-use crate::machine::Machine;
 
 /// The time within which everything must finish, in seconds.
 const PATIENCE: u64 = 60;
@@ -30,7 +27,7 @@ struct Served {
 
 /// Ends all faults. Then each member must serve a write and a read, finish its earlier calls, and apply all
 /// commands, and each `write_once` must succeed. A bad machine must become healthy by itself.
-pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
+pub(super) fn check(requests: &mut Requests<'_>) -> Check {
     requests.cluster.end_all_faults()?;
     requests.cluster.settings.ids().try_for_each(|id| requests.cluster.upgrade(id))?;
     requests.wait(PAUSE)?;
@@ -51,10 +48,7 @@ pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Req
 }
 
 /// Makes the requests that haven't succeeded yet. Describes something that is unfinished, if there is any.
-fn attempt<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    served: &Served,
-) -> Check<Option<String>> {
+fn attempt(requests: &mut Requests<'_>, served: &Served) -> Check<Option<String>> {
     let (settings, mut missing) = (requests.cluster.settings, None);
     for group in settings.groups() {
         let Some(leader) = requests.cluster.leader(group) else {
@@ -68,9 +62,9 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
     for at in requests.cluster.members() {
         let Group { clients, reference } = &requests.cluster.groups[at.group];
         let (last, waiting) = (reference.last_effect(), clients.waiting_on(at));
-        let applier = requests.cluster.replica(at).map(|replica| replica.machine.lock::<M>());
+        let machine = requests.cluster.replica(at).map(|replica| &replica.machine);
         let (applied, version) =
-            applier.map(|it| (it.applied(), it.machine.command_version())).unwrap_or_default();
+            machine.map(|it| (it.applier.applied(), it.facts.command_version())).unwrap_or_default();
         // Only the reply to a later write shows that the leader has forgotten an earlier one.
         if !served.writes.contains(&at) || waiting.is_some() {
             requests.write(at, 1, 0)?;
@@ -85,7 +79,8 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
             waiting.map(|call| format!("{call} on {at} doesn't end")),
             (!served.writes.contains(&at)).then(|| format!("no write succeeds on {at}")),
             (!served.reads.contains(&at)).then(|| format!("no read succeeds on {at}")),
-            (version < M::KNOWN_COMMANDS).then(|| format!("{at} allows only commands of version {version}")),
+            (version < requests.cluster.subject.profile().commands)
+                .then(|| format!("{at} allows only commands of version {version}")),
         ];
         missing = missing.or(problems.into_iter().flatten().next());
         if missing.is_none() && !damage::has_recovered(&mut requests.cluster, at.id, true)? {

@@ -10,12 +10,12 @@ use super::settings::{Program, QUICK, Settings};
 use crate::disk::Damage;
 use crate::disk::internal::simulated::Fault;
 use crate::health::NodeHealth;
-use crate::machine::Machine;
+use crate::machine::Untyped;
 use crate::node::Job;
 
 /// The real node, and the state of the runtime around it.
-pub(super) struct Process<M: Machine> {
-    pub(super) node: crate::Node<M>,
+pub(super) struct Process {
+    pub(super) node: crate::Node<Untyped>,
     /// The time at which the runtime polls the node without an input.
     pub(super) alarm: u64,
     pub(super) writing: Option<LogJob>,
@@ -23,7 +23,7 @@ pub(super) struct Process<M: Machine> {
     pub(super) fault: Option<Fault>,
 }
 
-impl<M: Machine> Process<M> {
+impl Process {
     /// Returns damage that the node has found, and hasn't healed yet.
     pub(super) fn damage(&self) -> Option<Damage> {
         self.node.engine.directory()?.reader.damage().pop()
@@ -37,9 +37,9 @@ pub(super) struct LogJob {
     pub(super) duration: u64,
 }
 
-pub(super) struct Node<M: Machine> {
+pub(super) struct Node {
     /// `None` while the node is down.
-    pub(super) process: Option<Box<Process<M>>>,
+    pub(super) process: Option<Box<Process>>,
     /// The members in its settings.
     pub(super) members: Vec<NodeId>,
     pub(super) program: Program,
@@ -75,8 +75,8 @@ pub(super) struct Node<M: Machine> {
     pub(super) is_disk_hung: bool,
 }
 
-impl<M: Machine> Node<M> {
-    pub(super) fn new(id: NodeId, files: Files, settings: &Settings, commands: u32) -> Node<M> {
+impl Node {
+    pub(super) fn new(id: NodeId, files: Files, settings: &Settings, commands: u32) -> Node {
         Node {
             process: None,
             members: settings.ids().collect(),
@@ -102,7 +102,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Returns the process, unless it waits for its repair.
-    pub(super) fn running(&self) -> Option<&Process<M>> {
+    pub(super) fn running(&self) -> Option<&Process> {
         self.process.as_deref().filter(|_| !self.is_waiting())
     }
 

@@ -1,6 +1,5 @@
 //! The requests of the operator, who asks any member.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use raft_proto::NodeId;
@@ -10,9 +9,8 @@ use super::cluster::Cluster;
 use super::outcome::Check;
 use super::place::Place;
 use super::settings::address;
-use super::subject::Comparable;
 use crate::driver::{AdminError, Changed, Member};
-use crate::machine::Machine;
+use crate::machine::Untyped;
 use crate::node::{Input, Request};
 use crate::oneshot;
 
@@ -30,12 +28,7 @@ pub(super) struct Operator {
 
 impl Operator {
     /// Makes a node a voter or a learner of a group. A new node joins the first group first.
-    pub(super) fn set_member<M: Machine<Output: Debug>, V: Comparable>(
-        &mut self,
-        cluster: &mut Cluster<'_, M, V>,
-        group: usize,
-        member: Member,
-    ) -> Check {
+    pub(super) fn set_member(&mut self, cluster: &mut Cluster<'_>, group: usize, member: Member) -> Check {
         let (id, members) = (member.id, cluster.members());
         let is_new = !members.contains(&Place { id, group: 0 });
         let group = if is_new { 0 } else { group };
@@ -46,7 +39,8 @@ impl Operator {
             return Ok(());
         }
         // Only a node that responds tells the leader its version.
-        let may_be_down = cluster.node(id).commands == M::KNOWN_COMMANDS && cluster.rng.bool();
+        let may_be_down =
+            cluster.node(id).commands == cluster.subject.profile().commands && cluster.rng.bool();
         let leaving =
             member.replaces.filter(|old| cluster.settled_voters(0).is_some_and(|it| it.contains(old)));
         let role = if member.votes { "voter" } else { "learner" };
@@ -59,11 +53,7 @@ impl Operator {
     }
 
     /// Removes a node from a further group, or from the cluster.
-    pub(super) fn remove<M: Machine<Output: Debug>, V: Comparable>(
-        &mut self,
-        cluster: &mut Cluster<'_, M, V>,
-        Place { id, group }: Place,
-    ) -> Check {
+    pub(super) fn remove(&mut self, cluster: &mut Cluster<'_>, Place { id, group }: Place) -> Check {
         if !self.may_change(cluster, group, Some(id), None)? {
             return Ok(());
         }
@@ -74,9 +64,9 @@ impl Operator {
     }
 
     /// Notes a request, and returns its callback.
-    fn watch<M: Machine<Output: Debug>, V: Comparable>(
+    fn watch(
         &mut self,
-        cluster: &Cluster<'_, M, V>,
+        cluster: &Cluster<'_>,
         what: &str,
         group: usize,
         adds: Option<NodeId>,
@@ -88,11 +78,7 @@ impl Operator {
         Box::new(|result| drop(sender.send(result)))
     }
 
-    fn watch_departure<M: Machine<Output: Debug>, V: Comparable>(
-        &mut self,
-        cluster: &Cluster<'_, M, V>,
-        leaving: Option<NodeId>,
-    ) {
+    fn watch_departure(&mut self, cluster: &Cluster<'_>, leaving: Option<NodeId>) {
         self.departure = leaving.map(|old| {
             let is_known = |group: &usize| {
                 cluster.settings.ids().all(|id| {
@@ -106,10 +92,7 @@ impl Operator {
 
     /// Checks that refused requests have had no effect, and that a node which has left the cluster is in no
     /// further group.
-    pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(
-        &mut self,
-        cluster: &Cluster<'_, M, V>,
-    ) -> Check {
+    pub(super) fn check(&mut self, cluster: &Cluster<'_>) -> Check {
         for asked in self.asked.iter_mut().filter(|it| it.outcome.is_none()) {
             asked.outcome = asked.answer.try_recv().ok();
         }
@@ -131,9 +114,9 @@ impl Operator {
     }
 
     /// With several groups or bad machines, the operator makes one change at a time, and keeps enough voters.
-    fn may_change<M: Machine<Output: Debug>, V: Comparable>(
+    fn may_change(
         &mut self,
-        cluster: &Cluster<'_, M, V>,
+        cluster: &Cluster<'_>,
         changed: usize,
         old: Option<NodeId>,
         new: Option<&Member>,
@@ -154,21 +137,13 @@ impl Operator {
 }
 
 /// Transfers leadership to a replica.
-pub(super) fn transfer<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    to: Place,
-) -> Check {
+pub(super) fn transfer(cluster: &mut Cluster<'_>, to: Place) -> Check {
     let request = Request::transfer(Some(to.id), drop);
     ask(cluster, to.group, request, &format!("transfer leadership to node {}", to.id))
 }
 
 /// Passes a request to a group's leader, or to another of its members.
-fn ask<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    group: usize,
-    mut request: Request<M>,
-    what: &str,
-) -> Check {
+fn ask(cluster: &mut Cluster<'_>, group: usize, mut request: Request<Untyped>, what: &str) -> Check {
     let Some(leader) = cluster.leader(group) else { return Ok(()) };
     let other = NodeId::new(cluster.rng.u64(..=cluster.settings.nodes as u64)).map(|id| leader.on(id));
     let at =

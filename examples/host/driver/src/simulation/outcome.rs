@@ -31,6 +31,9 @@ pub struct Report {
     pub installed: u64,
     /// The committed changes of the voters or learners.
     pub changes: u64,
+    /// The commands that were drawn for clients, but skipped because the machine's `check` refused them. If
+    /// your `command` returns only valid ones, assert that this is zero.
+    pub refused_by_check: u64,
     marks: Counts,
 }
 

@@ -1,6 +1,5 @@
 //! Overloads a group: its commands take long, and its clients write more than it can apply.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use super::clients::Ended;
@@ -8,9 +7,7 @@ use super::outcome::{Check, Mark};
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{SECOND, TICK};
-use super::subject::Comparable;
 use crate::driver::WriteError;
-use crate::machine::Machine;
 
 /// The time of a command. It is long, so that a few commands suffice.
 const COST: u64 = 4 * TICK;
@@ -23,11 +20,7 @@ const MAX_UNKNOWN: u64 = 3;
 
 /// Offers three times the capacity for this long, on these nodes in turn. Commands stay slow until the faults
 /// of their node end. Returns the calls that have ended meanwhile.
-pub(super) fn offer<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    places: &[Place],
-    time: u64,
-) -> Check<Vec<(Place, Ended)>> {
+pub(super) fn offer(requests: &mut Requests<'_>, places: &[Place], time: u64) -> Check<Vec<(Place, Ended)>> {
     requests.cluster.note(format_args!("each command takes {} ms, and clients write too many", COST / 1_000));
     requests.cluster.nodes.iter_mut().for_each(|node| node.command_cost = COST);
     let mut ended = Vec::new();
@@ -40,10 +33,7 @@ pub(super) fn offer<M: Machine<Output: Debug>, V: Comparable>(
 
 /// Overloads the first group of a healthy cluster. Describes what is wrong with its rate, its answers, or its
 /// latency afterwards.
-pub(super) fn judge<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    members: &[Place],
-) -> Check<Option<String>> {
+pub(super) fn judge(requests: &mut Requests<'_>, members: &[Place]) -> Check<Option<String>> {
     let Some(&at) = requests.cluster.rng.choice(Vec::from_iter(members.iter().filter(|at| at.group == 0)))
     else {
         return Ok(None);

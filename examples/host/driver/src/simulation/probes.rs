@@ -1,7 +1,6 @@
 //! Checks that a node which calls itself healthy serves writes and reads in time.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use raft_core::ReadMode;
 
@@ -10,9 +9,7 @@ use super::outcome::{Check, Mark};
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{ELECTION_TICKS, Remedy, TICK};
-use super::subject::Comparable;
 use crate::health::DETECTION_TIMEOUTS;
-use crate::machine::Machine;
 
 /// The time between two attempts of a client: one election timeout.
 const RETRY_INTERVAL: u64 = ELECTION_TICKS * TICK;
@@ -22,9 +19,7 @@ const DEADLINE: u64 = (DETECTION_TIMEOUTS as u64 + 2) * RETRY_INTERVAL;
 
 /// Keeps all faults as they are, and retries a write and a read on each replica for as long as its node calls
 /// itself healthy. The answers are checked like all others. Returns the replicas that have served both.
-pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-) -> Check<Vec<Place>> {
+pub(super) fn check(requests: &mut Requests<'_>) -> Check<Vec<Place>> {
     let (settings, start) = (requests.cluster.settings, requests.cluster.now());
     requests.wait(0)?;
     // A replica that was removed from a further group is no longer a place for clients.

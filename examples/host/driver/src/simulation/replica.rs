@@ -1,14 +1,10 @@
 //! The questions that the simulation asks about one group of a running node.
 
-use std::fmt::Debug;
-
 use raft_core::RoleKind;
 use raft_proto::{ConfState, Index, NodeId};
 
 use super::outcome::Check;
-use super::reference::Reference;
-use super::subject::Comparable;
-use crate::machine::Machine;
+use super::reference::{Reference, explain_failure};
 use crate::node::job::{Done, Job, Outcome};
 use crate::node::turn::group::Group;
 
@@ -28,21 +24,17 @@ impl Replica {
     }
 
     /// Runs a task, and checks the state after it. Also returns the index of an installed snapshot.
-    pub(super) fn run_task<M: Machine<Output: Debug>, V: Comparable>(
-        &self,
-        job: Job,
-        reference: &Reference<'_, M, V>,
-    ) -> Check<(Done, Option<Index>)> {
+    pub(super) fn run_task(&self, job: Job, reference: &Reference<'_>) -> Check<(Done, Option<Index>)> {
         let restored = || self.machine.mailbox.reports(|reports| reports.restored);
         let (before, done) = (restored(), job.run());
         let panic = if let Outcome::Failed(failure) = &done.outcome { Some(failure.clone()) } else { None };
         if let Some(failure) =
             panic.or_else(|| self.machine.mailbox.reports(|reports| reports.failure.clone()))
         {
-            return Err(format!("stops: {failure}"));
+            return Err(format!("stops: {}", explain_failure(&failure)));
         }
         let installed = Some(restored()).filter(|index| *index != before);
-        let compared = reference.compare(&self.machine.shared::<M>().read(), self.machine.applier.applied());
+        let compared = reference.compare(&self.machine);
         compared.map(|()| (done, installed)).map_err(|problem| match installed.is_some() {
             true => format!(
                 "installs a snapshot and {problem}. A snapshot must hold the whole state, as it was when \

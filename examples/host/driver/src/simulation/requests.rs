@@ -1,6 +1,5 @@
 //! The requests of clients.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,10 +14,9 @@ use super::operator::Operator;
 use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
-use super::subject::Comparable;
 use crate::driver::WriteError;
-use crate::machine::{Machine, RequestId};
-use crate::node::{Input, Request, WritePolicy};
+use crate::machine::RequestId;
+use crate::node::{Input, WritePolicy};
 
 /// The number of clients that use `write_once`.
 pub(super) const CLIENTS: usize = 3;
@@ -38,9 +36,9 @@ struct Client {
 }
 
 /// Makes requests, and remembers those that are repeated or take several steps.
-pub(super) struct Requests<'a, M: Machine, V> {
-    pub(super) cluster: Cluster<'a, M, V>,
-    service: Option<&'a Service<'a, M>>,
+pub(super) struct Requests<'a> {
+    pub(super) cluster: Cluster<'a>,
+    service: Option<&'a Service<'a>>,
     rng: Rng,
     /// The random numbers for the user's commands.
     commands: Rng,
@@ -49,8 +47,8 @@ pub(super) struct Requests<'a, M: Machine, V> {
     pub(super) operator: Operator,
 }
 
-impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
-    pub(super) fn new(cluster: Cluster<'a, M, V>, service: Option<&'a Service<'a, M>>) -> Self {
+impl<'a> Requests<'a> {
+    pub(super) fn new(cluster: Cluster<'a>, service: Option<&'a Service<'a>>) -> Self {
         Requests {
             rng: Rng::with_seed(!cluster.settings.seed),
             commands: Rng::with_seed(cluster.settings.seed),
@@ -88,7 +86,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     /// Lets a client repeat its unfinished `write_once` on a node, or begin the next one. Writes without an
     /// id if the machine has no codec.
     pub(super) fn write_once(&mut self, at: Place, client: usize, variant: u64) -> Check {
-        if M::OUTPUTS.is_none() {
+        if !self.cluster.subject.profile().has_codec {
             return self.write(at, 1, variant);
         }
         if self.clients[at.group][client].unfinished.is_none() {
@@ -153,16 +151,19 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     /// Returns a command that the replica's `check` and version allow, or `None` if its node is down.
     pub(super) fn command(&mut self, at: Place, variant: u64) -> Check<Option<Bytes>> {
         let (subject, mut rng) = (self.cluster.subject, Rng::with_seed(self.commands.u64(..) ^ variant));
-        let Some(machine) = self.cluster.replica(at).map(|it| it.machine.shared::<M>()) else {
+        let Some(machine) = self.cluster.replica(at).map(|it| it.machine.clone()) else {
             return Ok(None);
         };
-        let version = machine.command_version().min(self.cluster.node(at.id).commands);
-        let mut commands = std::iter::repeat_with(|| (subject.command)(&mut rng)).take(REFUSALS);
-        // The first call reports a panic, which a node would turn into a refusal.
-        let is_valid =
-            |it: &Bytes| M::check_command(&machine.read(), it).is_ok() && machine.check(it).is_ok();
-        let accepted = commands.find(|it| is_valid(it) && subject.version_of(it) <= version);
-        accepted.map(Some).ok_or_else(|| format!("`check` refuses {REFUSALS} commands in a row on {at}"))
+        let version = machine.facts.command_version().min(self.cluster.node(at.id).commands);
+        for _ in 0..REFUSALS {
+            let command = subject.command(&mut rng);
+            if !subject.accepts(&machine, &command) {
+                self.cluster.report.refused_by_check += 1;
+            } else if subject.version_of(&command) <= version {
+                return Ok(Some(command));
+            }
+        }
+        Err(format!("`check` refuses {REFUSALS} commands in a row on {at}"))
     }
 
     /// Passes commands to a replica. Some get a single attempt without a deadline, which must end by itself.
@@ -187,7 +188,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         }
         let Group { clients, reference } = &mut self.cluster.groups[at.group];
         let answer = clients.read(at, reference.last_effect());
-        let request = Request::read(mode, |state| _ = answer.send(state.map(|_| ())));
+        let request = self.cluster.subject.read(mode, answer);
         self.cluster.input(at.id, Input::Request(request.in_group(at.group_id())))
     }
 }

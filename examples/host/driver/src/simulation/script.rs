@@ -1,7 +1,5 @@
 //! Turns bytes into requests and faults.
 
-use std::fmt::Debug;
-
 use raft_core::ReadMode;
 use raft_proto::NodeId;
 use raft_sim::choices::Choices;
@@ -12,17 +10,12 @@ use super::outcome::{Check, Mark};
 use super::place::Place;
 use super::requests::{CLIENTS, Requests};
 use super::settings::{ELECTION_TICKS, TICK};
-use super::subject::Comparable;
 use super::{damage, operator, overload, probes};
 use crate::driver::Member;
-use crate::machine::Machine;
 use crate::node::{Input, Request};
 
 /// Performs the next action. Repairs are more likely than faults, so that random bytes make progress, too.
-pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    choices: &mut Choices<'_>,
-) -> Check {
+pub(super) fn act(requests: &mut Requests<'_>, choices: &mut Choices<'_>) -> Check {
     let Some(at @ Place { id, group }) = any_place(&requests.cluster, choices) else { return Ok(()) };
     let client = |choices: &mut Choices<'_>| choices.below(CLIENTS);
     let variant = |choices: &mut Choices<'_>| choices.below(256) as u64;
@@ -64,13 +57,10 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
 
 /// Sometimes upgrades a node, makes it a bad machine, or checks the nodes' health. Uses no bytes unless the
 /// caller has asked for these.
-pub(super) fn act_on_machine<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    choices: &mut Choices<'_>,
-) -> Check {
+pub(super) fn act_on_machine(requests: &mut Requests<'_>, choices: &mut Choices<'_>) -> Check {
     let cluster = &mut requests.cluster;
     let bad_machines = cluster.settings.setup.bad_machines;
-    if (!bad_machines && cluster.subject.version.is_none()) || choices.below(4) != 1 {
+    if (!bad_machines && !cluster.subject.has_versions()) || choices.below(4) != 1 {
         return Ok(());
     }
     let Some(Place { id, .. }) = any_place(cluster, choices) else { return Ok(()) };
@@ -88,7 +78,7 @@ pub(super) fn act_on_machine<M: Machine<Output: Debug>, V: Comparable>(
     }
 }
 
-pub(super) fn isolate<M: Machine<Output: Debug>, V: Comparable>(cluster: &mut Cluster<'_, M, V>, id: NodeId) {
+pub(super) fn isolate(cluster: &mut Cluster<'_>, id: NodeId) {
     cluster.note(format_args!("node {id} is partitioned from all others"));
     for peer in cluster.settings.peers(id) {
         cluster.network.cut(id, peer);
@@ -97,10 +87,7 @@ pub(super) fn isolate<M: Machine<Output: Debug>, V: Comparable>(cluster: &mut Cl
 }
 
 /// Suspends a leader that may hold a lease, while the others move on. A read is its first input afterwards.
-fn suspend<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-) -> Check {
+fn suspend(requests: &mut Requests<'_>, group: usize) -> Check {
     let Some(at) = requests.cluster.leader(group) else { return Ok(()) };
     requests.read(at, ReadMode::Lease)?;
     requests.wait(TICK)?;
@@ -114,10 +101,7 @@ fn suspend<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Waits up to two seconds for a leader.
-fn await_leader<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-) -> Check {
+fn await_leader(requests: &mut Requests<'_>, group: usize) -> Check {
     let end = requests.cluster.now() + 2_000_000;
     while requests.cluster.leader(group).is_none() && requests.cluster.now() < end {
         requests.wait(TICK)?;
@@ -126,10 +110,7 @@ fn await_leader<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Writes on all nodes in quick succession, so that the next fault meets writes at each stage.
-fn keep_busy<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-) -> Check {
+fn keep_busy(requests: &mut Requests<'_>, group: usize) -> Check {
     for id in requests.cluster.settings.ids().cycle().take(10) {
         requests.write(Place { id, group }, 1, 0)?;
         requests.wait(4_000)?;
@@ -138,21 +119,14 @@ fn keep_busy<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Chooses a group and a node. The leader is more likely than the others.
-fn any_place<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &Cluster<'_, M, V>,
-    choices: &mut Choices<'_>,
-) -> Option<Place> {
+fn any_place(cluster: &Cluster<'_>, choices: &mut Choices<'_>) -> Option<Place> {
     let group = if cluster.groups.len() > 1 { choices.below(cluster.groups.len()) } else { 0 };
     let chosen = cluster.settings.ids().nth(choices.below(cluster.settings.nodes + 1));
     chosen.map(|id| Place { id, group }).or_else(|| cluster.leader(group))
 }
 
 /// Injects a fault into a node or into the network.
-fn disturb<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    id: NodeId,
-    choices: &mut Choices<'_>,
-) -> Check {
+fn disturb(cluster: &mut Cluster<'_>, id: NodeId, choices: &mut Choices<'_>) -> Check {
     match choices.below(12) {
         0 => cluster.crash(id)?,
         2 if cluster.rng.bool() => cluster.shut_down(id).and_then(|()| cluster.start(id))?,

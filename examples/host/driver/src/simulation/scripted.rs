@@ -10,6 +10,7 @@ use raft_proto::{Body, Entry, Index, Message};
 use raft_sim::choices::Choices;
 use tempfile::TempDir;
 
+use super::clients::typed_caller;
 use super::node::Node;
 use super::outcome::Mark;
 use super::place::Place;
@@ -18,7 +19,7 @@ use super::requests::Requests;
 pub(crate) use super::settings::Program;
 use super::settings::{QUICK, Settings, Setup};
 use super::slots::Slot;
-use super::subject::Subject;
+use super::typed::Functions;
 use super::{cluster, damage, liveness, script};
 use crate::disk::internal::simulated::Guard;
 use crate::disk::{GroupId, LogReader};
@@ -76,7 +77,7 @@ pub(crate) struct Plan {
 }
 
 pub(crate) struct Cluster {
-    requests: Requests<'static, Sum, u64>,
+    requests: Requests<'static>,
     group: usize,
     _resources: (Guard, TempDir, Slot),
 }
@@ -85,7 +86,7 @@ impl Cluster {
     /// Starts and connects the voters.
     pub(crate) fn start(plan: Plan) -> Cluster {
         let resources = (Guard::new(plan.seed), scratch(), Slot::wait());
-        let subject = Box::leak(Box::new(Subject {
+        let subject = Box::leak(Box::new(Functions {
             open: Box::new(|_| Ok(Sum(0))),
             command: Box::new(|rng| rng.u64(..).to_be_bytes().to_vec().into()),
             view: Box::new(|sum: &Sum| sum.0),
@@ -118,7 +119,7 @@ impl Cluster {
         self.requests.cluster.leader(self.group).map(|at| at.id.get())
     }
 
-    fn node(&mut self, node: u64) -> &mut Node<Sum> {
+    fn node(&mut self, node: u64) -> &mut Node {
         self.requests.cluster.node_mut(id(node))
     }
 
@@ -168,7 +169,7 @@ impl Cluster {
         let (at, is_forwarded) = (Place { id: id(on), group: self.group }, !self.replica(on).leads());
         let cluster::Group { clients, reference } = &mut self.requests.cluster.groups[at.group];
         let write = clients.write(at, vec![0; 8].into(), reference.last(), is_forwarded);
-        let (caller, outcome) = oneshot::channel();
+        let (caller, outcome) = typed_caller();
         clients.report_last_to(caller);
         self.driver(on).submit_any(vec![write.into()], true);
         outcome

@@ -1,59 +1,80 @@
 //! Runs the user's code around the state machine, such as a leader's timer.
 
+use std::any::Any;
+use std::cell::RefCell;
 use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::{NodeId, Term};
 
+use super::clients::{Caller, typed_caller};
 use super::cluster::Cluster;
 use super::node::Node;
 use super::outcome::Check;
 use super::place::Place;
 use super::replica::Replica;
-use super::subject::Comparable;
 use crate::disk::{GroupId, Uid};
 use crate::machine::Machine;
 use crate::node::{Input, WritePolicy};
-use crate::oneshot::{self, Receiver, Sender};
+use crate::oneshot::Receiver;
 use crate::request::write::{Applied, WriteError};
 
 /// The simulated time between two turns of a [service](super::Simulation::service).
 pub const TURN_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(super) type Service<'a, M> = dyn Fn(&mut Turn<'_, M>) + 'a;
+/// Takes a turn, given the reference's machine. Returns its writes.
+pub(super) type Service<'a> = dyn Fn(Scene<'_>, &dyn Any) -> Vec<ServiceWrite> + 'a;
+type ServiceWrite = (NodeId, Bytes, Caller);
 type Outcome<M> = Result<Applied<<M as Machine>::Output>, WriteError>;
+
+/// The part of a [`Turn`] that doesn't depend on the machine's type.
+pub(super) struct Scene<'a> {
+    now: Duration,
+    calm: Option<Duration>,
+    nodes: &'a [Node],
+    members: Vec<Place>,
+}
 
 /// The first group at one moment, as a [service](super::Simulation::service) sees it.
 pub struct Turn<'a, M: Machine> {
-    now: Duration,
-    calm: Option<Duration>,
-    nodes: &'a [Node<M>],
-    members: Vec<Place>,
+    scene: Scene<'a>,
     reference: &'a M,
-    writes: Vec<(NodeId, Bytes, Sender<Outcome<M>>)>,
+    writes: Vec<ServiceWrite>,
+}
+
+/// Hides the type of the machine that a service uses.
+#[expect(clippy::expect_used, reason = "the type of `Simulation` rules it out")]
+pub(super) fn untyped<'a, M: Machine>(service: impl FnMut(&mut Turn<'_, M>) + 'a) -> Box<Service<'a>> {
+    let service = RefCell::new(service);
+    Box::new(move |scene, reference| {
+        let reference = reference.downcast_ref().expect("a service has the type of its simulation");
+        let mut turn = Turn { scene, reference, writes: Vec::new() };
+        service.borrow_mut()(&mut turn);
+        turn.writes
+    })
 }
 
 impl<M: Machine<Output: Debug>> Turn<'_, M> {
     /// Returns the time since the start of the run.
     pub fn now(&self) -> Duration {
-        self.now
+        self.scene.now
     }
 
     /// Returns for how long the cluster has been calm: all faults have ended, and all members have recovered.
     pub fn calm(&self) -> Option<Duration> {
-        self.calm
+        self.scene.calm
     }
 
     /// Returns the running nodes, each with the id of its process, which changes at a restart.
     pub fn running(&self) -> Vec<(NodeId, Uid)> {
-        let running = self.nodes.iter().filter_map(Node::running);
+        let running = self.scene.nodes.iter().filter_map(Node::running);
         running.map(|it| it.node.engine.identity()).map(|own| (own.id, own.process)).collect()
     }
 
     /// Returns whether there is a leader that has this node among its members.
     pub fn is_member(&self, id: NodeId) -> bool {
-        self.members.contains(&Place { id, group: 0 })
+        self.scene.members.contains(&Place { id, group: 0 })
     }
 
     /// Returns the term in which a node considers itself the leader.
@@ -74,7 +95,7 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
     /// Makes one attempt at a write on a node, after this turn. The channel closes without an outcome if the
     /// node is down, crashes or abandons its calls.
     pub fn write(&mut self, id: NodeId, command: Bytes) -> Receiver<Outcome<M>> {
-        let (caller, outcome) = oneshot::channel();
+        let (caller, outcome) = typed_caller();
         if self.replica(id).is_some() {
             self.writes.push((id, command, caller));
         }
@@ -82,14 +103,14 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
     }
 
     fn replica(&self, id: NodeId) -> Option<&Replica> {
-        self.nodes.get(id.get() as usize - 1)?.running()?.node.engine.group(GroupId::FIRST)
+        self.scene.nodes.get(id.get() as usize - 1)?.running()?.node.engine.group(GroupId::FIRST)
     }
 }
 
 /// Lets time pass, with the turns of the service if there is one.
-pub(super) fn run_for<M: Machine<Output: Debug>, V: Comparable>(
-    cluster: &mut Cluster<'_, M, V>,
-    service: Option<&Service<'_, M>>,
+pub(super) fn run_for(
+    cluster: &mut Cluster<'_>,
+    service: Option<&Service<'_>>,
     micros: u64,
     is_calm: bool,
 ) -> Check {
@@ -97,16 +118,13 @@ pub(super) fn run_for<M: Machine<Output: Debug>, V: Comparable>(
     let (start, interval) = (cluster.now(), TURN_INTERVAL.as_micros() as u64);
     for now in (start.next_multiple_of(interval)..start + micros).step_by(interval as usize) {
         cluster.run_for(now - cluster.now())?;
-        let mut turn = Turn {
+        let scene = Scene {
             now: Duration::from_micros(now),
             calm: is_calm.then(|| Duration::from_micros(now - start)),
             nodes: &cluster.nodes,
             members: cluster.members(),
-            reference: &cluster.groups[0].reference.machine,
-            writes: Vec::new(),
         };
-        service(&mut turn);
-        for (id, command, caller) in turn.writes {
+        for (id, command, caller) in service(scene, cluster.groups[0].reference.model.machine()) {
             let at = Place { id, group: 0 };
             if cluster.replica(at).is_some() {
                 let request = cluster.write_request(at, &command, WritePolicy::new().single_attempt(true));

@@ -1,37 +1,87 @@
-//! The user's state machine, as the simulation sees it.
+//! The user's state machine, as the simulation sees it. Only [`typed`](super::typed) knows its type, so the
+//! simulation is compiled once.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
 use fastrand::Rng;
+use raft_core::{ReadError, ReadMode};
+use raft_proto::{Index, LogPosition};
 
-use crate::machine::{Envelope, Machine};
+use super::difference::Difference;
+use crate::applier::{AnyMachine, NewMachine};
+use crate::fatal::Fatal;
+use crate::machine::{Profile, Untyped};
+use crate::node::{Request, WritePolicy};
+use crate::oneshot::Sender;
+use crate::request::write::{Applied, WriteError};
 
-/// A copy of a state that can be compared and shown.
-pub(super) trait Comparable: PartialEq + Debug {}
+/// The output of a command.
+pub(super) trait Output: Any + Debug + Send {}
 
-impl<V: PartialEq + Debug> Comparable for V {}
+impl<T: Any + Debug + Send> Output for T {}
 
-type Function<'a, A, T> = Box<dyn Fn(&A) -> T + 'a>;
+pub(super) type WriteResult = Result<Applied<Box<dyn Output>>, WriteError>;
 
-/// The functions that describe the state machine under test.
-pub(super) struct Subject<'a, M: Machine, V> {
-    pub(super) open: Function<'a, Path, io::Result<M>>,
-    pub(super) command: Box<dyn Fn(&mut Rng) -> Bytes + 'a>,
-    pub(super) view: Function<'a, M::State, V>,
-    pub(super) version: Option<Function<'a, Bytes, u32>>,
+pub(super) fn hide_output<T: Output>(
+    Applied { term, index, output }: Applied<T>,
+) -> Applied<Box<dyn Output>> {
+    Applied { term, index, output: Box::new(output) }
 }
 
-impl<M: Machine, V> Subject<'_, M, V> {
-    pub(super) fn view_of(&self, machine: &M) -> V {
-        M::lend_state(machine, &self.view)
-    }
+/// A bug that a trial plants in the machine of one replica.
+#[derive(Clone, Copy)]
+pub(super) enum Bug {
+    /// `check` accepts only the commands that [`is_known`] selects.
+    KnowsHalf,
+    /// `apply` changes the state, and then panics or fails.
+    Panics,
+    Fails,
+}
 
+pub(super) fn is_known(command: &[u8]) -> bool {
+    xxhash_rust::xxh3::xxh3_64(command).is_multiple_of(2)
+}
+
+/// The type of state machine under test, and the user's functions for it.
+pub(super) trait Subject {
+    fn profile(&self) -> Profile;
+    fn command(&self, rng: &mut Rng) -> Bytes;
+    /// Returns whether a rolling upgrade is simulated.
+    fn has_versions(&self) -> bool;
     /// Returns the version of a command with or without a request id, or zero if versions aren't simulated.
-    pub(super) fn version_of(&self, command: &Bytes) -> u32 {
-        let inner = Envelope::open(command).filter(|_| M::OUTPUTS.is_some()).map(|(_, inner)| inner);
-        self.version.as_ref().map_or(0, |version| version(inner.as_ref().unwrap_or(command)))
-    }
+    fn version_of(&self, command: &Bytes) -> u32;
+    fn open_model(&self, directory: &Path) -> io::Result<Box<dyn Model + '_>>;
+
+    fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<WriteResult>) -> Request<Untyped>;
+    fn read(&self, mode: ReadMode, answer: Sender<Result<(), ReadError>>) -> Request<Untyped>;
+
+    fn accepts(&self, machine: &AnyMachine, command: &Bytes) -> bool;
+    fn has_digest(&self, machine: &AnyMachine) -> bool;
+    fn are_equal(&self, machines: [&AnyMachine; 2]) -> bool;
+    fn plant(&self, machine: &AnyMachine, bug: Bug);
+    /// Applies a command that isn't in the log.
+    fn apply(&self, machine: &AnyMachine, position: LogPosition, command: Bytes) -> Result<(), Fatal>;
+    /// Returns the errors of a read and of a backup, if both fail.
+    fn refusals(&self, machine: &AnyMachine) -> Option<[String; 2]>;
+}
+
+/// The machine of the [reference](super::reference), and its past states.
+pub(super) trait Model {
+    fn machine(&mut self) -> &dyn Any;
+    fn accepts(&mut self, command: &Bytes) -> bool;
+    /// Applies a command in a batch of its own. Returns `None` if the machine hasn't run the batch.
+    fn apply(&mut self, position: LogPosition, command: Bytes) -> Result<Option<Box<dyn Output>>, Fatal>;
+    /// Keeps a copy of the state, as that after this index.
+    fn remember(&mut self, index: Index);
+    /// Compares a replica's state with the one that was remembered up to this index.
+    fn compare(&self, machine: &AnyMachine, applied: Index) -> Option<Difference>;
+    /// Opens the machine of a replica. Compares it with the first state, unless it is on disk.
+    fn open_replica(&self, directory: &Path) -> io::Result<(NewMachine, Option<Difference>)>;
+    fn snapshot(&mut self, to: &mut dyn io::Write) -> io::Result<()>;
+    /// Restores a snapshot, and compares the state with that before.
+    fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<Option<Difference>>;
 }

@@ -6,8 +6,6 @@ mod divergence;
 mod leadership;
 pub(super) mod operator;
 
-use std::fmt::Debug;
-
 use raft_proto::NodeId;
 use raft_sim::random::AnyIndex;
 
@@ -15,19 +13,14 @@ use super::files::unusable;
 use super::outcome::{Check, Mark};
 use super::requests::Requests;
 use super::settings::SECOND;
-use super::subject::Comparable;
 use super::{damage, liveness, probes};
 use crate::health::ClusterHealth;
-use crate::machine::Machine;
 
 /// The number of different trials.
 pub(super) const COUNT: usize = 18;
 
 /// Runs the trial with this number.
-pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    trial: usize,
-) -> Check {
+pub(super) fn run(requests: &mut Requests<'_>, trial: usize) -> Check {
     let cluster = &mut requests.cluster;
     let group = cluster.rng.index(cluster.settings.groups());
     let Some((leader, mut voters)) = cluster.leader(group).zip(cluster.settled_voters(group)) else {
@@ -55,10 +48,7 @@ pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Stops each node that the cluster's health allows to stop. The others must keep serving.
-fn stop_spare_nodes<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    voters: &[NodeId],
-) -> Check {
+fn stop_spare_nodes(requests: &mut Requests<'_>, voters: &[NodeId]) -> Check {
     let mut members = requests.cluster.members();
     for &id in voters {
         let nodes: Vec<_> = requests.cluster.nodes.iter().filter_map(|node| node.health()).collect();
@@ -77,10 +67,7 @@ fn stop_spare_nodes<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Damages so many voters that the rest is no majority. They must leave their files in place.
-fn damage_majority<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    voters: &[NodeId],
-) -> Check {
+fn damage_majority(requests: &mut Requests<'_>, voters: &[NodeId]) -> Check {
     let (cluster, damaged) = (&mut requests.cluster, &voters[voters.len() / 2..]);
     for &id in damaged {
         cluster.node_mut(id).is_damaged = true;
@@ -98,10 +85,7 @@ fn damage_majority<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Gives a node a new disk, and later the old one again. It may serve only after a repair.
-fn return_replaced_disk<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    id: NodeId,
-) -> Check {
+fn return_replaced_disk(requests: &mut Requests<'_>, id: NodeId) -> Check {
     damage::back_up(&mut requests.cluster, id)?;
     requests.cluster.crash(id)?;
     damage::wipe(&mut requests.cluster, id)?;
@@ -109,7 +93,7 @@ fn return_replaced_disk<M: Machine<Output: Debug>, V: Comparable>(
     requests.wait(SECOND)?;
     damage::restore(&mut requests.cluster, id)?;
     requests.cluster.node_mut(id).is_damaged = true;
-    let repairs = |requests: &Requests<'_, M, V>| requests.cluster.node(id).files.marks().set_aside().count;
+    let repairs = |requests: &Requests<'_>| requests.cluster.node(id).files.marks().set_aside().count;
     let before = repairs(requests);
     requests.cluster.start(id)?;
     requests.wait(3 * SECOND)?;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use raft_core::ReadMode;
 use raft_driver::Machine;
 use raft_driver::driver::View;
-use raft_driver::internal::{Progress, Query};
+use raft_driver::internal::{Progress, Query, Untyped};
 use raft_proto::{ConfState, Index, Term};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host};
 use crate::host::shared_group::Published;
 
 /// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
@@ -94,16 +94,7 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns the reason if the node has ended.
     pub async fn ready(&self) -> Result<(), String> {
-        loop {
-            let before = self.view();
-            if self.can_lose_a_node().await == Some(true) {
-                return Ok(());
-            }
-            if !self.may_retry(before, self.deadline()).await && self.group.published.borrow().has_ended {
-                break;
-            }
-        }
-        self.ended().await.and(Err("the node has stopped".to_owned()))
+        ready(self.untyped()).await
     }
 
     async fn can_lose_a_node(&self) -> Option<bool> {
@@ -182,4 +173,19 @@ impl<M: Machine> Host<M> {
     pub fn view(&self) -> View {
         self.group.published.borrow().view
     }
+}
+
+fn ready(host: Host<Untyped>) -> Boxed<'static, Result<(), String>> {
+    Box::pin(async move {
+        loop {
+            let before = host.view();
+            if host.can_lose_a_node().await == Some(true) {
+                return Ok(());
+            }
+            if !host.may_retry(before, host.deadline()).await && host.group.published.borrow().has_ended {
+                break;
+            }
+        }
+        host.ended().await.and(Err("the node has stopped".to_owned()))
+    })
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use raft_core::{ReadError, ReadMode};
 use raft_driver::Machine;
 use raft_driver::driver::{Read, is_transient};
-use raft_driver::internal::HostEvent;
+use raft_driver::internal::{HostEvent, Untyped};
 use raft_proto::Index;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::{Consistency, ReadOptions};
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host};
 use crate::host::input::LoopInput;
 
 /// The time after which a read stops relying on a shared round trip alone. The caller that makes it may have
@@ -89,21 +89,21 @@ impl<M: Machine> Host<M> {
             Consistency::Stale if options.allow_incomplete || self.group.has_data() => {
                 return self.group.machine.facts.check_intact();
             }
-            Consistency::Stale => return Box::pin(self.confirm_data(options)).await,
+            Consistency::Stale => return confirm_data(self.untyped(), options).await,
         };
         let deadline = options.deadline.unwrap_or_else(|| self.deadline());
         if options.single_attempt {
-            return Box::pin(self.confirm_once(mode, deadline)).await;
+            return self.confirm_once(mode, deadline).await;
         }
         let confirmed = loop {
             let before = self.view();
             let confirmed = match mode {
                 _ if before.leader.is_none() => Err(ReadError::NoLeader),
                 ReadMode::Quorum => self.confirm_shared(deadline).await,
-                _ => Box::pin(self.confirm_once(mode, deadline)).await,
+                _ => self.confirm_once(mode, deadline).await,
             };
             if !confirmed.is_err_and(is_transient)
-                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
+                || !self.may_resend(before, deadline, options.fail_fast).await
             {
                 break confirmed;
             }
@@ -111,23 +111,15 @@ impl<M: Machine> Host<M> {
         self.group.machine.facts.check_intact().and(confirmed)
     }
 
-    async fn confirm_data(&self, options: ReadOptions) -> Result<(), ReadError> {
-        let _ =
-            timeout_at(options.deadline.unwrap_or_else(|| self.deadline()), self.group.await_data()).await;
-        self.group.machine.facts.check_intact()?;
-        let error = self.view().leader.map_or(ReadError::NoLeader, |_| ReadError::TimedOut);
-        self.group.has_data().then_some(()).ok_or(error)
-    }
-
     async fn confirm_shared(&self, deadline: Instant) -> Result<(), ReadError> {
-        let mut shared = pin!(self.group.rounds.join(|| self.request_read(ReadMode::Quorum)));
+        let mut shared = pin!(self.group.rounds.join(|| request_round(self.untyped())));
         if let Ok(confirmed) = timeout_at(deadline.min(Instant::now() + SHARED_TIMEOUT), &mut shared).await {
             return confirmed;
         }
         self.group.rounds.close();
         tokio::select! {
             confirmed = shared => confirmed,
-            confirmed = Box::pin(self.confirm_once(ReadMode::Quorum, deadline)) => confirmed,
+            confirmed = self.confirm_once(ReadMode::Quorum, deadline) => confirmed,
         }
     }
 
@@ -147,15 +139,39 @@ impl<M: Machine> Host<M> {
 
     /// Makes one attempt to confirm a read, with a round trip of its own.
     pub(crate) async fn confirm_once(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
-        let confirmed = timeout_at(deadline, self.request_read(mode)).await;
-        self.group.machine.facts.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
+        confirm_once(self.untyped(), mode, deadline).await
     }
+}
 
-    async fn request_read(&self, mode: ReadMode) -> Result<(), ReadError> {
-        let (answer, answered) = oneshot::channel();
-        let read = HostEvent::Read { group: self.group.id, read: Read { mode, answer } };
-        // If the node has stopped, this drops the answer.
-        drop(self.node.inputs.send(LoopInput::Event(read)).await);
-        answered.await.unwrap_or(Err(ReadError::NoLeader))
-    }
+fn confirm_data(host: Host<Untyped>, options: ReadOptions) -> Boxed<'static, Result<(), ReadError>> {
+    Box::pin(async move {
+        let _ =
+            timeout_at(options.deadline.unwrap_or_else(|| host.deadline()), host.group.await_data()).await;
+        host.group.machine.facts.check_intact()?;
+        let error = host.view().leader.map_or(ReadError::NoLeader, |_| ReadError::TimedOut);
+        host.group.has_data().then_some(()).ok_or(error)
+    })
+}
+
+fn confirm_once(
+    host: Host<Untyped>,
+    mode: ReadMode,
+    deadline: Instant,
+) -> Boxed<'static, Result<(), ReadError>> {
+    Box::pin(async move {
+        let confirmed = timeout_at(deadline, send_read(&host, mode)).await;
+        host.group.machine.facts.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
+    })
+}
+
+fn request_round(host: Host<Untyped>) -> Boxed<'static, Result<(), ReadError>> {
+    Box::pin(async move { send_read(&host, ReadMode::Quorum).await })
+}
+
+async fn send_read(host: &Host<Untyped>, mode: ReadMode) -> Result<(), ReadError> {
+    let (answer, answered) = oneshot::channel();
+    let read = HostEvent::Read { group: host.group.id, read: Read { mode, answer } };
+    // If the node has stopped, this drops the answer.
+    drop(host.node.inputs.send(LoopInput::Event(read)).await);
+    answered.await.unwrap_or(Err(ReadError::NoLeader))
 }

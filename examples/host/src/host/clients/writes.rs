@@ -7,14 +7,14 @@ use bytes::Bytes;
 use raft_core::ProposeError;
 use raft_driver::driver::{Write, WriteRetries};
 use raft_driver::internal::{Attempt, Claim, OVERHEAD};
-use raft_driver::{Applied, Machine, RequestId, WriteError};
+use raft_driver::{Applied, GroupId, Machine, RequestId, WriteError};
 use raft_proto::{Index, NodeId, Term};
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::WriteOptions;
 use crate::deadline::after;
-use crate::host::handle::{Forwarding, Host};
+use crate::host::handle::{Common, Forwarding, Host, SyncBoxed};
 use crate::host::input::LoopInput;
 
 /// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
@@ -128,7 +128,7 @@ impl<M: Machine> Host<M> {
             let Some(_reserved) = self.reserve_retry(&command) else {
                 break Err(retries.give_up(WriteError::Overloaded));
             };
-            if !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await {
+            if !self.may_resend(before, deadline, options.fail_fast).await {
                 break Err(retries.give_up(error));
             }
         };
@@ -193,13 +193,6 @@ impl<M: Machine> Host<M> {
         if is_leaderless {
             return Err(NO_LEADER);
         }
-        let place = match self.node.inputs.try_reserve() {
-            Ok(place) => place,
-            Err(_) => {
-                let place = Box::pin(timeout_at(deadline, self.node.inputs.reserve())).await;
-                place.map_err(|_| WriteError::Overloaded)?.map_err(|_| NO_LEADER)?
-            }
-        };
         let ((answer, answered), claim) = (oneshot::channel(), Claim::default());
         let attempt = Attempt {
             write: Write { number, command: entry, answer }.into(),
@@ -210,7 +203,9 @@ impl<M: Machine> Host<M> {
             deadline: Duration::MAX,
             claim: claim.clone(),
         };
-        place.send(LoopInput::Write(self.group.id, attempt, deadline));
+        if let Some(queued) = enqueue(&self.node, self.group.id, attempt, deadline) {
+            queued.await?;
+        }
         self.outcome(answered, deadline, options.leaderless_timeout).await.map_err(|error| {
             match retries.conclude(&claim, error) {
                 WriteError::Overloaded if self.view().leader.is_none() => NO_LEADER,
@@ -231,7 +226,7 @@ impl<M: Machine> Host<M> {
             outcome = tokio::select! {
                 biased;
                 outcome = timeout_at(deadline, answered) => outcome,
-                () = Box::pin(self.leaderless_for(timeout)) => {
+                () = self.leaderless_for(timeout) => {
                     return Err(WriteError::Unknown("the leader was lost before the write was committed"));
                 }
             };
@@ -242,4 +237,22 @@ impl<M: Machine> Host<M> {
             Err(_) => Err(WriteError::Unknown(TIMED_OUT)),
         }
     }
+}
+
+/// Passes a write to the event loop. If its queue is full, returns a future that does so later.
+fn enqueue(
+    node: &Common,
+    group: GroupId,
+    attempt: Attempt,
+    deadline: Instant,
+) -> Option<SyncBoxed<'_, Result<(), WriteError>>> {
+    if let Ok(place) = node.inputs.try_reserve() {
+        place.send(LoopInput::Write(group, attempt, deadline));
+        return None;
+    }
+    Some(Box::pin(async move {
+        let place = timeout_at(deadline, node.inputs.reserve()).await.map_err(|_| WriteError::Overloaded)?;
+        place.map_err(|_| NO_LEADER)?.send(LoopInput::Write(group, attempt, deadline));
+        Ok(())
+    }))
 }

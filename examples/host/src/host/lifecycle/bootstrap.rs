@@ -9,6 +9,7 @@ use raft_driver::node::StartError;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::host::handle::SyncBoxed;
 use crate::host::settings::Settings;
 use crate::transport::identify;
 
@@ -28,6 +29,14 @@ impl Settings {
     /// Returns a [`StartError`] if the directory is in use or belongs to a cluster, or if a member that is
     /// running has a cluster already.
     pub async fn bootstrap(&self) -> Result<(), StartError> {
+        self.begin_bootstrap().await
+    }
+
+    fn begin_bootstrap(&self) -> SyncBoxed<'_, Result<(), StartError>> {
+        Box::pin(self.ask_and_bootstrap())
+    }
+
+    async fn ask_and_bootstrap(&self) -> Result<(), StartError> {
         let (node, tls) = (self.for_node(), self.load_tls()?.map(Arc::new));
         let bootstrap = Bootstrap::begin(&node, || self.open_disk())?;
         let is_local =

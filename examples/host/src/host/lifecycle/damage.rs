@@ -6,11 +6,12 @@ use std::time::Duration;
 use std::{env, io};
 
 use raft_driver::disk::{DiskError, platform};
+use raft_driver::internal::Untyped;
 use raft_driver::{Fatal, Machine};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::host::handle::Host;
+use crate::host::handle::{Host, SyncBoxed};
 use crate::host::input::LoopInput;
 
 /// # Damage
@@ -21,13 +22,7 @@ impl<M: Machine> Host<M> {
     /// Run this beside your service, with `tokio::spawn(node.clone().supervise())`. If your process must
     /// clean up first, use [`ended`](Host::ended) and [`needs_repair`](Host::needs_repair) instead.
     pub async fn supervise(self) {
-        let Err(reason) = self.ended().await else { return };
-        last_words(format!("the node failed: {reason}")).await;
-        let voters = self.node.first.published.borrow().members.voters.len();
-        if self.node.directory.restart_helps(voters) {
-            last_words(format!("can't restart for a repair: {}", restart_process())).await;
-        }
-        std::process::exit(1);
+        supervise(self.untyped()).await
     }
 
     /// Returns whether the node has [ended](Host::ended) because of damage that
@@ -73,4 +68,16 @@ pub fn restart_process() -> io::Error {
     // An upgrade may have replaced the file that is running.
     let program = env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| name.clone().into());
     platform::exec(Command::new(program).args(arguments), &name)
+}
+
+fn supervise(host: Host<Untyped>) -> SyncBoxed<'static, ()> {
+    Box::pin(async move {
+        let Err(reason) = host.ended().await else { return };
+        last_words(format!("the node failed: {reason}")).await;
+        let voters = host.node.first.published.borrow().members.voters.len();
+        if host.node.directory.restart_helps(voters) {
+            last_words(format!("can't restart for a repair: {}", restart_process())).await;
+        }
+        std::process::exit(1);
+    })
 }

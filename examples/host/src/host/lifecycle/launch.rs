@@ -6,14 +6,14 @@ use std::thread;
 use std::time::Duration;
 
 use raft_driver::GroupId;
-use raft_driver::internal::{Engine, Handles, MAX_BYTES, OVERHEAD, caught};
+use raft_driver::internal::{Engine, Handles, MAX_BYTES, OVERHEAD, Untyped, caught};
 use raft_driver::node::StartError;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 
-use crate::host::handle::{Common, Forwarding, Host};
+use crate::host::handle::{Common, Forwarding, Host, SharedNode};
 use crate::host::input::LoopInput;
 use crate::host::metrics::Measured;
 use crate::host::settings::Settings;
@@ -24,7 +24,6 @@ use crate::host::threads::pool::Pool;
 use crate::host::threads::publisher::Publisher;
 use crate::host::threads::raft_threads::{self, Queues};
 use crate::host::threads::workers::Workers;
-use crate::host::untyped::Untyped;
 use crate::transport::{self, Transport};
 
 /// The capacity of the queue of requests, and of that of messages from other nodes.
@@ -170,7 +169,7 @@ impl Host<Untyped> {
             } else {
                 Forwarding::WritesWithId
             },
-            node,
+            node: SharedNode(node),
             stop_guard,
         })
     }

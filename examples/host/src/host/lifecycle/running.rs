@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_driver::internal::{NewMachine, Query};
+use raft_driver::internal::{NewMachine, Query, Untyped};
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::start::with_machine;
 use crate::files::TlsFiles;
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host, SyncBoxed};
 use crate::host::input::LoopInput;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Tls;
@@ -24,9 +24,7 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns the reason if the node has failed.
     pub async fn stop(&self) -> Result<(), String> {
-        // Fails if the node has stopped already.
-        let _ = self.node.inputs.send(LoopInput::Stop).await;
-        self.ended().await
+        stop(self.untyped()).await
     }
 
     /// Waits until the node has stopped.
@@ -34,11 +32,7 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns the reason if the node has failed, for example because the disk has.
     pub async fn ended(&self) -> Result<(), String> {
-        let mut ended = self.node.ended.clone();
-        let result = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
-        self.node.transport.ended().await;
-        let panicked = || Err("the node's thread panicked; see standard error for details".to_owned());
-        result.ok().flatten().unwrap_or_else(panicked)
+        ended(self.untyped()).await
     }
 
     /// Starts another group on this node, which shares the threads, the disk and the connections. Returns a
@@ -112,4 +106,22 @@ impl<M: Machine> Host<M> {
         let set = Tls::load(files).and_then(|tls| self.node.transport.set_tls(tls));
         set.map_err(StartError::Options)
     }
+}
+
+fn stop(host: Host<Untyped>) -> Boxed<'static, Result<(), String>> {
+    Box::pin(async move {
+        // Fails if the node has stopped already.
+        let _ = host.node.inputs.send(LoopInput::Stop).await;
+        host.ended().await
+    })
+}
+
+fn ended(host: Host<Untyped>) -> SyncBoxed<'static, Result<(), String>> {
+    Box::pin(async move {
+        let mut ended = host.node.ended.clone();
+        let result = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
+        host.node.transport.ended().await;
+        let panicked = || Err("the node's thread panicked; see standard error for details".to_owned());
+        result.ok().flatten().unwrap_or_else(panicked)
+    })
 }

@@ -2,23 +2,19 @@
 
 use std::net::SocketAddrV6;
 use std::panic::resume_unwind;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::{io, thread};
 
 use raft_driver::Machine;
-use raft_driver::internal::{AnySource, Engine, Start};
+use raft_driver::internal::{AnySource, Engine, Start, Untyped};
 use raft_driver::node::{MachineSource, StartError, uptime};
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::repair::run_round;
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host};
 use crate::host::settings::Settings;
-use crate::host::untyped::Untyped;
 use crate::transport::OwnedPort;
-
-type Starting<'a> = Pin<Box<dyn Future<Output = Result<Host<Untyped>, StartError>> + Send + 'a>>;
 
 /// The socket for other nodes.
 struct Port {
@@ -53,7 +49,7 @@ impl Settings {
     }
 
     /// Boxes the start, because a future is compiled in the crate that polls it.
-    pub(crate) fn start_from(self, source: AnySource<'_>) -> Starting<'_> {
+    pub(crate) fn start_from(self, source: AnySource<'_>) -> Boxed<'_, Result<Host<Untyped>, StartError>> {
         Box::pin(self.open_and_launch(source))
     }
 

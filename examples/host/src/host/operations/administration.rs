@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prometheus_client::encoding::prometheus_text;
 use raft_driver::backup::{Progress, Summary};
 use raft_driver::driver::{AdminError, Member, Members};
-use raft_driver::internal::{AdminTask, CatchUp, Operation, from_json};
+use raft_driver::internal::{AdminTask, CatchUp, Operation, Untyped, from_json};
 use raft_driver::{GroupId, Machine};
 use raft_proto::NodeId;
 use slog::info;
@@ -20,7 +20,6 @@ use super::operators::removal;
 use crate::admin::{MemberChange, Request, Response};
 use crate::host::clients::call_options::{Consistency, ReadOptions};
 use crate::host::handle::{Forwarding, Host};
-use crate::host::untyped::Untyped;
 
 /// # Administration
 impl<M: Machine> Host<M> {

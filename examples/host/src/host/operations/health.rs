@@ -5,15 +5,15 @@ use std::time::Duration;
 use raft_driver::Machine;
 use raft_driver::disk::Quarantine;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
-use raft_driver::internal::Query;
 use raft_driver::internal::handshake::{Refusal, Rejection};
+use raft_driver::internal::{Query, Untyped};
 use raft_proto::NodeId;
 use slog::warn;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host, SyncBoxed};
 use crate::host::input::LoopInput;
 
 /// The time after which a node counts as unreachable.
@@ -29,21 +29,7 @@ impl<M: Machine> Host<M> {
     ///
     /// Restart a node only for that problem: a restart doesn't bring back a majority.
     pub async fn health(&self) -> NodeHealth {
-        let (answer, answered) = oneshot::channel();
-        let asked = async {
-            self.node.inputs.send(LoopInput::Health(answer)).await.ok()?;
-            answered.await.ok().map(|health| self.with_refusal(health))
-        };
-        timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_else(|| {
-            let (id, ended) = (self.node.directory.id, self.node.ended.borrow().clone());
-            let silent = |detail| NodeHealth::new(id, Some(Problem::new(ProblemKind::Unreachable, detail)));
-            let Some(Err(reason)) = ended else { return silent("the node doesn't respond".to_owned()) };
-            let mut health = silent(format!("the node has failed: {reason}"));
-            if Quarantine::is_imposed(&self.node.settings.data_dir) {
-                health.add(Problem::new(ProblemKind::Diverged, reason));
-            }
-            health
-        })
+        health(self.untyped()).await
     }
 
     /// Adds a refused connection to the reasons for having no leader. To the driver, that peer is silent.
@@ -69,7 +55,7 @@ impl<M: Machine> Host<M> {
     /// It asks each member, and counts one as failed if it doesn't respond to this node within a second. It
     /// doesn't see a group whose members all fail to respond or run version 0.1.0.
     pub async fn cluster_health(&self) -> ClusterHealth {
-        self.cluster_health_with(self.health().await).await
+        cluster_health(self.untyped()).await
     }
 
     pub(crate) async fn cluster_health_with(&self, own: NodeHealth) -> ClusterHealth {
@@ -140,7 +126,37 @@ impl<M: Machine> Host<M> {
     /// Waits until this node has known no leader for this long, including the time before the call. Use it to
     /// end streams whose clients should move to another node.
     pub async fn leaderless_for(&self, time: Duration) {
-        let mut published = self.group.published.subscribe();
+        leaderless_for(self.untyped(), time).await
+    }
+}
+
+fn health(host: Host<Untyped>) -> Boxed<'static, NodeHealth> {
+    Box::pin(async move {
+        let (answer, answered) = oneshot::channel();
+        let asked = async {
+            host.node.inputs.send(LoopInput::Health(answer)).await.ok()?;
+            answered.await.ok().map(|health| host.with_refusal(health))
+        };
+        timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_else(|| {
+            let (id, ended) = (host.node.directory.id, host.node.ended.borrow().clone());
+            let silent = |detail| NodeHealth::new(id, Some(Problem::new(ProblemKind::Unreachable, detail)));
+            let Some(Err(reason)) = ended else { return silent("the node doesn't respond".to_owned()) };
+            let mut health = silent(format!("the node has failed: {reason}"));
+            if Quarantine::is_imposed(&host.node.settings.data_dir) {
+                health.add(Problem::new(ProblemKind::Diverged, reason));
+            }
+            health
+        })
+    })
+}
+
+fn cluster_health(host: Host<Untyped>) -> Boxed<'static, ClusterHealth> {
+    Box::pin(async move { host.cluster_health_with(host.health().await).await })
+}
+
+fn leaderless_for(host: Host<Untyped>, time: Duration) -> SyncBoxed<'static, ()> {
+    Box::pin(async move {
+        let mut published = host.group.published.subscribe();
         loop {
             let since = published.borrow_and_update().leaderless_since;
             let left = since.map_or(Duration::MAX, |since| time.saturating_sub(since.elapsed()));
@@ -148,5 +164,5 @@ impl<M: Machine> Host<M> {
                 return;
             }
         }
-    }
+    })
 }

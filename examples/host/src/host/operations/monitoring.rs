@@ -6,12 +6,12 @@ use std::time::Duration;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use raft_driver::driver::Status;
-use raft_driver::internal::Query;
+use raft_driver::internal::{Query, Untyped};
 use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{Index, NodeId};
 
 use crate::admin::{Inspection, ListedMember, MemberList, Role};
-use crate::host::handle::Host;
+use crate::host::handle::{Boxed, Host};
 use crate::host::metrics::register_health;
 use crate::transport::PeerLink;
 
@@ -35,7 +35,7 @@ impl<M: Machine> Host<M> {
 
     /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
     pub(crate) async fn group_status(&self) -> Option<Status> {
-        tokio::time::timeout(STATUS, self.query(Query::Status)).await.ok()??
+        group_status(self.untyped()).await
     }
 
     /// Returns the members of this group as far as this node has applied them, or `None` if it doesn't
@@ -80,24 +80,7 @@ impl<M: Machine> Host<M> {
     /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a
     /// second if a member has just stopped responding.
     pub async fn metrics(&self) -> Option<Registry> {
-        let status = self.group_status().await?;
-        let backlog = tokio::time::timeout(STATUS, self.query(Query::Backlog)).await.ok()???;
-        let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
-        let mut all = self.node.measured.registry(&status, backlog, &self.node.transport.links(), queued);
-        all.register(
-            "etcd_network_peer_round_trip_time_seconds",
-            "Time from a heartbeat to the peer's reply. Only a leader measures it",
-            self.node.transport.round_trips.times.clone(),
-        );
-        if let Some(at) = self.node.transport.certificate_expires() {
-            let help = "When this node's certificate expires, in seconds since 1970";
-            all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));
-        }
-        if self.group.id == GroupId::FIRST {
-            let own = self.health().await;
-            register_health(&mut all, &own, &self.cluster_health_with(own.clone()).await);
-        }
-        Some(all)
+        metrics(self.untyped()).await
     }
 
     /// Returns the state of the connections to the other nodes. Includes the last node that couldn't be
@@ -121,4 +104,31 @@ impl<M: Machine> Host<M> {
     pub fn service_addr(&self, id: NodeId) -> Option<String> {
         self.node.transport.service_addr(id)
     }
+}
+
+fn group_status(host: Host<Untyped>) -> Boxed<'static, Option<Status>> {
+    Box::pin(async move { tokio::time::timeout(STATUS, host.query(Query::Status)).await.ok()?? })
+}
+
+fn metrics(host: Host<Untyped>) -> Boxed<'static, Option<Registry>> {
+    Box::pin(async move {
+        let status = host.group_status().await?;
+        let backlog = tokio::time::timeout(STATUS, host.query(Query::Backlog)).await.ok()???;
+        let queued = host.node.inputs.max_capacity().saturating_sub(host.node.inputs.capacity());
+        let mut all = host.node.measured.registry(&status, backlog, &host.node.transport.links(), queued);
+        all.register(
+            "etcd_network_peer_round_trip_time_seconds",
+            "Time from a heartbeat to the peer's reply. Only a leader measures it",
+            host.node.transport.round_trips.times.clone(),
+        );
+        if let Some(at) = host.node.transport.certificate_expires() {
+            let help = "When this node's certificate expires, in seconds since 1970";
+            all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));
+        }
+        if host.group.id == GroupId::FIRST {
+            let own = host.health().await;
+            register_health(&mut all, &own, &host.cluster_health_with(own.clone()).await);
+        }
+        Some(all)
+    })
 }

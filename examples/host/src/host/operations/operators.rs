@@ -27,7 +27,8 @@ impl<M: Machine> Host<M> {
     /// to keep the number of voters.
     ///
     /// # Errors
-    /// Returns an [`AdminError`], for example if this node doesn't lead.
+    /// Returns an [`AdminError`], for example `NotLeader` if no leader can be reached, or if this handle
+    /// doesn't forward and its node is a follower.
     pub async fn remove(&self, id: NodeId) -> Result<Changed, AdminError> {
         let task = AdminTask { persists: true, ..self.task(removal(id, false)) };
         from_json(&self.carry_out(task, None, |_| ()).await?)

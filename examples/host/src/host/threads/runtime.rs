@@ -6,15 +6,14 @@ use std::sync::{Arc, PoisonError};
 
 use raft_driver::GroupId;
 use raft_driver::driver::AdminError;
-use raft_driver::internal::{Link, Probe, Runtime, ServiceCall, Transfers};
+use raft_driver::internal::{Link, Probe, Runtime, ServiceCall, Transfers, Untyped};
 use raft_proto::NodeId;
 use tokio::sync::oneshot;
 
 use super::publisher::Publisher;
-use crate::host::handle::{Common, Forwarding, Host};
+use crate::host::handle::{Common, Forwarding, Host, SharedNode};
 use crate::host::input::LoopInput;
 use crate::host::request::{Call, MAX_CALL};
-use crate::host::untyped::Untyped;
 use crate::transport::PeerLink;
 
 pub(super) struct HostRuntime<'a> {
@@ -51,7 +50,7 @@ impl Runtime for HostRuntime<'_> {
     }
 
     fn probe(&mut self, Probe { id, addr, is_member, time, answer }: Probe) {
-        let common = self.common.clone();
+        let common = SharedNode(self.common.clone());
         self.answer(answer, async move {
             if is_member {
                 return common.transport.identify(id, &addr, time).await;
@@ -83,7 +82,7 @@ impl Runtime for HostRuntime<'_> {
     }
 
     fn on_new_voter(&mut self, id: NodeId) {
-        let (node, group) = (self.common.clone(), self.common.first.clone());
+        let (node, group) = (SharedNode(self.common.clone()), self.common.first.clone());
         Host::<Untyped> { machine: PhantomData, node, group, forwarding: Forwarding::Off, stop_guard: None }
             .check_other_voters(id);
     }

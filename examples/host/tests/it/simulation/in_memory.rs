@@ -10,11 +10,17 @@ use raft_host::{Bytes, Codec, Index, StateMachine, WriteSnapshot};
 use raft_sim::hash::mix;
 
 fn write_number(number: u64) -> WriteSnapshot {
+    if has(Bug::ShortWrite) {
+        return Box::new(move |to| to.write(&number.to_be_bytes()).map(drop));
+    }
     Box::new(move |to| to.write_all(&number.to_be_bytes()))
 }
 
 fn read_number(from: &mut dyn Read) -> io::Result<u64> {
     let mut number = [0; 8];
+    if has(Bug::ShortRead) {
+        return from.read(&mut number).map(|_| u64::from_be_bytes(number));
+    }
     from.read_exact(&mut number).map(|()| u64::from_be_bytes(number))
 }
 
@@ -68,10 +74,15 @@ pub(super) enum Bug {
     LossyCodec,
     /// The digest differs between equal states.
     UnstableDigest,
+    /// Snapshots use `read` in place of `read_exact`, or `write` in place of `write_all`.
+    ShortRead,
+    ShortWrite,
+    /// `check` reads the state.
+    StatefulCheck,
 }
 
 thread_local! {
-    /// The bug of each `Chain`. A type for each bug would compile the whole node again.
+    /// The bug of each `Chain`.
     pub(super) static BUG: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
@@ -95,6 +106,11 @@ impl StateMachine for Chain {
         |hash| if has(Bug::LossyCodec) { hash >> 32 } else { *hash }.to_string().into_bytes(),
         |text| str::from_utf8(text).ok()?.parse().ok(),
     ));
+
+    fn check(&self, command: &Bytes) -> Result<(), String> {
+        let is_taken = has(Bug::StatefulCheck) && (self.hash ^ u64::from(command[0])).is_multiple_of(3);
+        if is_taken { Err("it is taken".to_owned()) } else { Ok(()) }
+    }
 
     fn apply(&mut self, _: Index, command: &Bytes) -> u64 {
         let number = command.clone().get_u64();

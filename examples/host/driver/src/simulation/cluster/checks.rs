@@ -1,19 +1,15 @@
 //! Compares the commits and the answers of the replicas with the reference.
 
-use std::fmt::Debug;
-
 use raft_proto::{Index, Payload};
 
 use super::{Cluster, Group};
-use crate::machine::Machine;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::reference::Committed;
 use crate::simulation::remembered::Effect;
-use crate::simulation::subject::Comparable;
 
-impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
+impl Cluster<'_> {
     /// Allows the nodes to diverge from now on. No single history is right then, so these checks end.
     pub(in crate::simulation) fn allow_divergence(&mut self) {
         self.groups.iter_mut().for_each(|group| group.reference.is_binding = false);
@@ -62,7 +58,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         if known < version {
             return Err(format!("{at} commits a command of version {version}, which node {id} doesn't know"));
         }
-        if known < M::KNOWN_COMMANDS {
+        if known < self.subject.profile().commands {
             self.report.add(Mark::OldMember);
         } else if version > 1 && version == known {
             self.report.add(Mark::NewCommand);

@@ -1,13 +1,11 @@
 //! Runs the jobs of the nodes, each after a simulated delay, and checks their results.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use raft_proto::{AppendEntriesReply, Body, NodeId};
 
 use super::{Cluster, Timer, about, slot};
 use crate::disk::internal::simulated::{Fault, with_fault};
-use crate::machine::Machine;
 use crate::node::files::log_queue::LogWritten;
 use crate::node::job::Outcome;
 use crate::node::{Input, Job, JobKind};
@@ -15,12 +13,11 @@ use crate::simulation::node::LogJob;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::settings::{QUICK, TICK};
-use crate::simulation::subject::Comparable;
 
 /// The longest time until a snapshot is written. Further commands are applied meanwhile.
 const SNAPSHOT_TIME: u64 = 200_000;
 
-impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
+impl Cluster<'_> {
     /// Fills a node's disk. Its writes succeed as long as it `has_reserve`.
     pub(in crate::simulation) fn fill_disk(&mut self, id: NodeId, has_reserve: bool) -> Check {
         let Some(process) = self.process(id) else { return Ok(()) };
@@ -46,7 +43,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
                 return self.hardware.set_timer(delay, (id, Timer::Job(job)));
             }
             JobKind::Snapshot => SNAPSHOT_TIME,
-            JobKind::Transfer if M::IS_ON_DISK => SNAPSHOT_TIME / 2,
+            JobKind::Transfer if self.subject.profile().is_on_disk => SNAPSHOT_TIME / 2,
             JobKind::Digest => TICK / 2,
             JobKind::Transfer | JobKind::Upkeep | JobKind::Cleanup => QUICK,
         };
@@ -113,7 +110,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             Outcome::Digest(Err(error)) => return Err(format!("{at} can't write a digest: {error}")),
             _ if fault.is_some() => {}
             Outcome::Snapshot(Err(error)) => return Err(format!("{at} can't write a snapshot: {error}")),
-            Outcome::ChunkRead { part: Err(error), .. } if M::IS_ON_DISK => {
+            Outcome::ChunkRead { part: Err(error), .. } if self.subject.profile().is_on_disk => {
                 return Err(format!("{at} can't write a snapshot: {error}"));
             }
             Outcome::ChunkStored(Err(error)) if !self.node(id).is_harmed => {
@@ -136,7 +133,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         // The group was deleted.
         let Some(replica) = self.replica(at) else { return self.input(at.id, Input::Done(job.run())) };
         let (cost, before) = (self.node(at.id).command_cost, replica.machine.applier.applied());
-        replica.machine.lock::<M>().simulated_cost = Some(Duration::from_micros(cost));
+        replica.machine.applier.set_simulated_cost(Some(Duration::from_micros(cost)));
         let applies = replica.machine.mailbox.applies_next();
         let (done, installed) = replica.run_task(job, &self.groups[at.group].reference).map_err(about(at))?;
         if self.node(at.id).program.is_earlier {

@@ -1,6 +1,5 @@
 //! Starts, crashes, stops and repairs nodes.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use raft_proto::{Index, NodeId};
@@ -10,14 +9,14 @@ use super::{Cluster, Timer, about};
 use crate::disk::DiskError;
 use crate::disk::internal::simulated::{self, Fault, with_fault};
 use crate::fatal::Fatal;
-use crate::machine::Machine;
+use crate::machine::Untyped;
 use crate::node::{MachineSource, Node, NodeSettings, StartError};
 use crate::simulation::files::unusable;
 use crate::simulation::node::Process;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
+use crate::simulation::reference::wrong_state;
 use crate::simulation::settings::{Remedy, TICK};
-use crate::simulation::subject::Comparable;
 
 const STATE_SURVIVES: &str = "A `StateMachine` must start with the state before the first command, because \
                               the node applies its log again. To keep the state in files, implement \
@@ -40,7 +39,7 @@ fn explain(id: NodeId, error: &StartError) -> String {
     }
 }
 
-impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
+impl Cluster<'_> {
     fn settings_of(&self, id: NodeId, members: &[NodeId]) -> NodeSettings {
         let node = self.node(id);
         self.settings.of_node(id, node.files.data(), members, node.program, node.commands)
@@ -61,7 +60,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Starts a node, or restarts its `previous` self in the same process.
-    fn start_after(&mut self, id: NodeId, previous: Option<Node<M>>) -> Check {
+    fn start_after(&mut self, id: NodeId, previous: Option<Node<Untyped>>) -> Check {
         self.note(format_args!("node {id} starts"));
         let now = self.clock() - Duration::from_micros(self.rng.u64(..self.settings.tick));
         let (old, machine) = (self.node(id), self.open_machine(Place { id, group: 0 })?);
@@ -97,15 +96,19 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         self.work(id)
     }
 
-    fn open_machine(&self, at: Place) -> Check<MachineSource<'static, M>> {
+    fn open_machine(&self, at: Place) -> Check<MachineSource<'static, Untyped>> {
         let files = &self.node(at.id).files;
-        let machine = (self.subject.open)(&files.machine(at.group).map_err(unusable)?)
-            .map_err(|error| format!("{at} can't open its state machine: {error}"))?;
-        if !M::IS_ON_DISK {
-            let again = |problem| format!("{at} starts and {problem}. {STATE_SURVIVES}");
-            self.groups[at.group].reference.compare(&machine, Index::ZERO).map_err(again)?;
+        let reference = &self.groups[at.group].reference;
+        let opened = reference.model.open_replica(&files.machine(at.group).map_err(unusable)?);
+        let (machine, difference) =
+            opened.map_err(|error| format!("{at} can't open its state machine: {error}"))?;
+        if let Some(difference) = difference {
+            return Err(format!(
+                "{at} starts and {}. {STATE_SURVIVES}",
+                wrong_state(difference, Index::ZERO)
+            ));
         }
-        let mut source = MachineSource::of(machine);
+        let mut source = MachineSource::untyped(machine);
         source.any.files = Some(vec![files.machines()]);
         Ok(source)
     }
@@ -115,19 +118,20 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let Some(replica) = self.replica(at) else { return Ok(()) };
         let (log, applied) =
             (replica.driver.raft().storage().log().clone(), replica.machine.applier.applied());
-        self.groups[at.group].reference.compare(&replica.machine.shared::<M>().read(), applied).map_err(
-            |problem| {
-                let advice =
-                    if M::IS_ON_DISK { RECORDS_DIFFER } else { "Its snapshot must hold the whole state" };
-                format!("starts and {problem}. {advice}")
-            },
-        )?;
+        self.groups[at.group].reference.compare(&replica.machine).map_err(|problem| {
+            let advice = if self.subject.profile().is_on_disk {
+                RECORDS_DIFFER
+            } else {
+                "Its snapshot must hold the whole state"
+            };
+            format!("starts and {problem}. {advice}")
+        })?;
         self.report.starts_ahead += u64::from(applied > log.initial_state().0.commit);
         self.node_mut(at.id).histories[at.group].on_start(&log)
     }
 
     /// Takes a node's process away. Its peers notice that soon, unless the whole machine has failed.
-    fn end_process(&mut self, id: NodeId) -> Option<Process<M>> {
+    fn end_process(&mut self, id: NodeId) -> Option<Process> {
         let process = self.node_mut(id).process.take()?;
         self.hardware.crash(id);
         self.hardware.cancel_timers(|(of, _)| *of == id);
@@ -196,7 +200,8 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
 
     /// Restarts a node with the latest version of commands, unless it has that.
     pub(in crate::simulation) fn upgrade(&mut self, id: NodeId) -> Check {
-        if std::mem::replace(&mut self.node_mut(id).commands, M::KNOWN_COMMANDS) == M::KNOWN_COMMANDS {
+        let latest = self.subject.profile().commands;
+        if std::mem::replace(&mut self.node_mut(id).commands, latest) == latest {
             return Ok(());
         }
         self.note(format_args!("node {id} is upgraded"));
@@ -223,7 +228,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             Fatal::Diverged { .. } if may_diverge => self.report.add(Mark::OtherLogFound),
             Fatal::DigestMismatch { .. } if may_diverge => self.report.add(Mark::OtherStateFound),
             _ if failure.is_divergence() && may_diverge => {}
-            Fatal::Damaged { .. } if M::IS_ON_DISK => {
+            Fatal::Damaged { .. } if self.subject.profile().is_on_disk => {
                 return Err(format!("node {id} stops: {failure}. {RECORDS_DIFFER}"));
             }
             _ => return Err(format!("node {id} stops: {failure}")),
@@ -239,7 +244,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let Some(process) = self.end_process(id) else { return Ok(()) };
         // A machine on disk can be opened only after its files are set aside, and not within `restart`.
         let sets_aside = process.node.engine.waiting().is_some_and(|waiting| waiting.sets_files_aside());
-        if fault.is_none() && !(sets_aside && M::IS_ON_DISK) {
+        if fault.is_none() && !(sets_aside && self.subject.profile().is_on_disk) {
             if sets_aside {
                 self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"));
             }

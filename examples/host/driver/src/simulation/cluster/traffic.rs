@@ -1,11 +1,8 @@
 //! Carries the datagrams between the nodes of a cluster.
 
-use std::fmt::Debug;
-
 use raft_proto::NodeId;
 
 use super::{Cluster, Timer};
-use crate::machine::Machine;
 use crate::node::engine::polling::network::datagram::Content;
 use crate::node::{Datagram, Input};
 use crate::protocol::packet::Packet;
@@ -14,9 +11,8 @@ use crate::simulation::network::{Envelope, is_divisible, snapshot_in};
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::replica::Replica;
-use crate::simulation::subject::Comparable;
 
-impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
+impl Cluster<'_> {
     /// Ends the connections of a node, and loses the datagrams in them.
     pub(in crate::simulation) fn reset_connections(&mut self, id: NodeId) -> Check {
         let own =

@@ -1,18 +1,14 @@
 //! Makes nodes diverge, and checks that this is detected.
 
-use std::fmt::Debug;
-
 use raft_proto::{LogPosition, NodeId};
 use raft_sim::choices::Choices;
 use raft_sim::random::AnyIndex;
 
-use crate::machine::Machine;
 use crate::simulation::history::difference;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::requests::Requests;
 use crate::simulation::settings::SECOND;
-use crate::simulation::subject::Comparable;
 use crate::simulation::{damage, script};
 
 /// The number of random bytes for the requests and faults before and after the copies are restored.
@@ -23,10 +19,7 @@ const DIGEST_DEADLINE: u64 = 70;
 
 /// Restores some voters from copies without declaring that, between other faults. Acknowledged writes may be
 /// lost, but no node may follow a leader with another history, or take its snapshot.
-pub(super) fn undeclared_copies<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    voters: &[NodeId],
-) -> Check {
+pub(super) fn undeclared_copies(requests: &mut Requests<'_>, voters: &[NodeId]) -> Check {
     let mut rng = requests.cluster.rng.fork();
     let count = if rng.u8(..4) == 0 { rng.index(1..=voters.len()) } else { voters.len() / 2 + 1 };
     let (restored, others) = voters.split_at(count);
@@ -72,7 +65,7 @@ pub(super) fn undeclared_copies<M: Machine<Output: Debug>, V: Comparable>(
     Ok(())
 }
 
-fn write_and_disturb<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
+fn write_and_disturb(requests: &mut Requests<'_>) -> Check {
     let seconds = requests.cluster.rng.u64(1..5);
     write_for(requests, seconds)?;
     let rng = &mut requests.cluster.rng;
@@ -84,10 +77,7 @@ fn write_and_disturb<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Re
     Ok(())
 }
 
-fn write_for<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    seconds: u64,
-) -> Check {
+fn write_for(requests: &mut Requests<'_>, seconds: u64) -> Check {
     for _ in 0..seconds {
         requests.wait(SECOND * 4 / 5)?;
         for group in requests.cluster.settings.groups() {
@@ -101,22 +91,19 @@ fn write_for<M: Machine<Output: Debug>, V: Comparable>(
 
 /// Lets one node apply another command than the rest, like an `apply` that isn't deterministic. If the
 /// machine has a digest, that node must stop, and no other.
-pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    leader: Place,
-    id: NodeId,
-) -> Check {
+pub(super) fn other_state(requests: &mut Requests<'_>, leader: Place, id: NodeId) -> Check {
+    let subject = requests.cluster.subject;
     let odd = leader.on(id);
     requests.wait(SECOND)?;
     let command = requests.command(odd, 0)?;
     let Some((command, replica)) = command.zip(requests.cluster.replica_mut(odd)) else { return Ok(()) };
-    if !matches!(M::freeze_digest(&mut replica.machine.shared::<M>().write()), Ok(Some(_))) {
+    if !subject.has_digest(&replica.machine) {
         return Ok(());
     }
     let next =
         LogPosition::new(replica.driver.raft().term(), replica.driver.raft().inspect().last_index().next());
     let reported = replica.machine.mailbox.reports(|reports| reports.applied);
-    replica.machine.lock::<M>().replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
+    subject.apply(&replica.machine, next, command).map_err(|error| format!("{odd} stops: {error}"))?;
     // The driver hasn't delivered that index yet.
     replica.machine.mailbox.set_applied(reported);
     requests.cluster.allow_divergence();
@@ -128,11 +115,13 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
         if let Some(other) = cluster.settings.peers(id).find(|peer| cluster.node(*peer).is_quarantined) {
             return Err(format!("node {other} raises a false alarm: only {odd} has another state"));
         }
-        let view =
-            |at| cluster.replica(at).map(|it| cluster.subject.view_of(&it.machine.shared::<M>().read()));
+        let is_like_odd = |at| match (cluster.replica(at), cluster.replica(odd)) {
+            (Some(other), Some(odd)) => subject.are_equal([&other.machine, &odd.machine]),
+            _ => false,
+        };
         let mut others = cluster.members().into_iter().filter(|at| at.group == odd.group);
         // Two commands can have the same effect.
-        if cluster.node(id).is_quarantined || others.all(|at| view(at) == view(odd)) {
+        if cluster.node(id).is_quarantined || others.all(is_like_odd) {
             return Ok(());
         }
     }

@@ -1,16 +1,12 @@
 //! Checks that the right node leads, and that leadership doesn't flap.
 
-use std::fmt::Debug;
-
 use raft_proto::NodeId;
 
-use crate::machine::Machine;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::probes;
 use crate::simulation::requests::Requests;
 use crate::simulation::settings::SECOND;
-use crate::simulation::subject::Comparable;
 
 /// The seconds within which a better node must lead, and for which leadership is watched afterwards.
 const DEADLINE: u64 = 15;
@@ -21,11 +17,7 @@ const RETURN_DEADLINE: u64 = 120;
 const SLOW_SYNC: u64 = 300_000;
 
 /// Gives a leader the lasting fault that the mark names. Another node must take over, and keep leading.
-pub(super) fn bad_leader<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    bad: Place,
-    mark: Mark,
-) -> Check {
+pub(super) fn bad_leader(requests: &mut Requests<'_>, bad: Place, mark: Mark) -> Check {
     let cluster = &mut requests.cluster;
     let fault = match mark {
         Mark::LeftSlowDisk => {
@@ -54,10 +46,7 @@ pub(super) fn bad_leader<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Makes all disks equally slow, which is no reason to move leadership.
-pub(super) fn all_slow<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-) -> Check {
+pub(super) fn all_slow(requests: &mut Requests<'_>, group: usize) -> Check {
     // The policy still remembers the faults of the last seconds.
     let end = requests.cluster.now() + 6 * SECOND;
     watch(requests, group, end, |_| false)?;
@@ -70,11 +59,7 @@ pub(super) fn all_slow<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Restarts the preferred node. Leadership must return to it.
-pub(super) fn preference<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-    voters: &[NodeId],
-) -> Check {
+pub(super) fn preference(requests: &mut Requests<'_>, group: usize, voters: &[NodeId]) -> Check {
     let Some(preferred) = requests.cluster.settings.preferred.filter(|id| voters.contains(id)) else {
         return stays(requests, group, None);
     };
@@ -96,11 +81,7 @@ pub(super) fn preference<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Checks that leadership moves at most once, and only to a preferred node that isn't bad.
-fn stays<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    group: usize,
-    bad: Option<NodeId>,
-) -> Check {
+fn stays(requests: &mut Requests<'_>, group: usize, bad: Option<NodeId>) -> Check {
     let preferred = requests.cluster.settings.preferred.filter(|id| Some(*id) != bad);
     let end = requests.cluster.now() + DEADLINE * SECOND;
     match watch(requests, group, end, |_| false)?[..] {
@@ -111,8 +92,8 @@ fn stays<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Writes on a group's leader until the time is up or that leader `is_wanted`. Returns the leaders in order.
-fn watch<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
+fn watch(
+    requests: &mut Requests<'_>,
     group: usize,
     end: u64,
     is_wanted: impl Fn(NodeId) -> bool,

@@ -1,26 +1,19 @@
 //! The operator deletes a group, or bootstraps a node by mistake.
 
-use std::fmt::Debug;
-
 use raft_proto::NodeId;
 
 use crate::disk::GroupId;
 use crate::driver::Member;
-use crate::machine::Machine;
 use crate::node::{Input, Request};
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::requests::Requests;
 use crate::simulation::settings::SECOND;
-use crate::simulation::subject::Comparable;
 use crate::simulation::{damage, liveness};
 
 /// Deletes the last group, or else an unused id, during writes and while a node is down. No member may keep
 /// the group or its log, also after a restart.
-pub(super) fn delete_group<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    voters: &[NodeId],
-) -> Check {
+pub(super) fn delete_group(requests: &mut Requests<'_>, voters: &[NodeId]) -> Check {
     let (settings, mut members) = (requests.cluster.settings, requests.cluster.members());
     members.retain(|at| at.group == 0);
     let last = settings.setup.groups - 1;
@@ -48,10 +41,7 @@ pub(super) fn delete_group<M: Machine<Output: Debug>, V: Comparable>(
 }
 
 /// Bootstraps a voter alone after it has lost its disk, as a boot script would. It must stop, and no other.
-pub(super) fn second_cluster<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-    id: NodeId,
-) -> Check {
+pub(super) fn second_cluster(requests: &mut Requests<'_>, id: NodeId) -> Check {
     requests.wait(SECOND)?;
     let cluster = &mut requests.cluster;
     cluster.crash(id)?;
@@ -82,9 +72,7 @@ pub(super) fn second_cluster<M: Machine<Output: Debug>, V: Comparable>(
 
 /// Bootstraps a spare node with itself and the leader, and then adds it. It must count the cluster's voters.
 /// This precedes the other faults, because it is hardest while the log still has its first entry.
-pub(in crate::simulation) fn stray_bootstrap<M: Machine<Output: Debug>, V: Comparable>(
-    requests: &mut Requests<'_, M, V>,
-) -> Check {
+pub(in crate::simulation) fn stray_bootstrap(requests: &mut Requests<'_>) -> Check {
     let settings = requests.cluster.settings;
     let Some(id) = settings.ids().nth(settings.voters) else { return Ok(()) };
     requests.wait(2 * SECOND)?;

@@ -3,12 +3,13 @@
 use std::io::{self, Read};
 
 use bytes::Bytes;
-use raft_driver::{StateMachine, WriteSnapshot};
 use raft_proto::Index;
 
-/// Takes the place of the user's type, so that code for a `Host<Untyped>` is compiled once, in this crate.
-/// Such a handle must not write, read the state, or add a group.
-pub(crate) enum Untyped {}
+use super::in_memory::{StateMachine, WriteSnapshot};
+
+/// Takes the place of the user's type in a handle, so that the code for it is compiled once, and not in each
+/// user's crate. Such a handle must not create a write or a read.
+pub enum Untyped {}
 
 impl StateMachine for Untyped {
     type Output = ();
