@@ -8,9 +8,6 @@
 //! Do the same for nodes 2 and 3. Type `+1`, `get` or an admin request such as `status` on any node. To
 //! replace a machine, start node 4, and type `replace 2 4 127.0.0.1:7304`.
 
-// Only serves an earlier command line. In a copy, leave it out, and call `respond` directly.
-mod legacy;
-
 use std::error::Error;
 use std::io::{self, Read, stdin};
 use std::process::ExitCode;
@@ -19,7 +16,7 @@ use raft_host::{Bytes, Consistency, Host, Index, Settings, StateMachine, WriteSn
 use tokio::runtime::Runtime;
 
 #[derive(Default)]
-struct Counter(u64);
+pub(crate) struct Counter(u64);
 
 impl StateMachine for Counter {
     type Output = u64;
@@ -47,7 +44,7 @@ impl StateMachine for Counter {
 
 const USAGE: &str = "usage: raft-example-service bootstrap|start ID DIRECTORY ID=ADDRESS...";
 
-async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Error>> {
     Ok(match line {
         "+1" => node.write("+1").await?.to_string(),
         "get" => node.read(Consistency::Linearizable, |counter| counter.0).await?.to_string(),
@@ -55,8 +52,8 @@ async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Err
     })
 }
 
-async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
-    let [command, id, directory, members @ ..] = arguments.as_slice() else { return Err(USAGE.into()) };
+pub(crate) fn settings(arguments: &[String]) -> Result<Settings, Box<dyn Error>> {
+    let [id, directory, members @ ..] = arguments else { return Err(USAGE.into()) };
     let mut nodes = Vec::new();
     for member in members {
         let (id, addr) = member.split_once('=').ok_or("a member is ID=ADDRESS")?;
@@ -64,23 +61,29 @@ async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     }
     let mut settings = Settings::new(id.parse()?, directory, nodes);
     settings.snapshot_every = 100;
-    match command.as_str() {
-        "bootstrap" => return Ok(settings.bootstrap().await?),
-        "start" => legacy::bootstrap(&settings).await,
+    Ok(settings)
+}
+
+pub(crate) async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
+    let (command, rest) = arguments.split_first().ok_or(USAGE)?;
+    let node = match command.as_str() {
+        "bootstrap" => return Ok(settings(rest)?.bootstrap().await?),
+        "start" => settings(rest)?.start(Counter::default()).await?,
         _ => return Err(USAGE.into()),
-    }
-    let node = settings.start(Counter::default()).await?;
+    };
     tokio::spawn(node.clone().supervise());
     for line in stdin().lines() {
-        let response = legacy::respond_or(&node, &line?, respond).await;
-        println!("{}", response.unwrap_or_else(|error| format!("error: {error}")));
+        println!("{}", respond(&node, &line?).await.unwrap_or_else(|error| format!("error: {error}")));
     }
     Ok(node.stop().await?)
 }
 
-fn main() -> io::Result<ExitCode> {
-    let result = Runtime::new()?.block_on(run(legacy::arguments()));
-    Ok(result
-        .inspect_err(|error| eprintln!("error: {error}"))
-        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+pub(crate) fn exit_code(service: impl Future<Output = Result<(), Box<dyn Error>>>) -> io::Result<ExitCode> {
+    let Err(error) = Runtime::new()?.block_on(service) else { return Ok(ExitCode::SUCCESS) };
+    eprintln!("error: {error}");
+    Ok(ExitCode::FAILURE)
+}
+
+pub(crate) fn main() -> io::Result<ExitCode> {
+    exit_code(run(std::env::args().skip(1).collect()))
 }
