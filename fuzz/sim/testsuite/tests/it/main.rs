@@ -3,7 +3,6 @@
 mod clauses;
 mod course;
 mod explore;
-mod histories;
 mod inputs;
 mod ledger;
 #[allow(deprecated)]

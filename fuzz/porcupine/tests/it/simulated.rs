@@ -57,13 +57,13 @@ fn history(operations: &[Operation]) -> Vec<porcupine_rs::Operation<Register>> {
 #[test]
 fn client_operations_are_linearizable() {
     let mut checked = 0;
-    for seed in 50_000..50_000 + cases::of(80) {
+    for seed in 50_000..50_080 {
         let report = run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
         let history = history(&report.operations);
         checked += history.len();
         assert!(check_operations(&history), "seed {seed}");
     }
-    assert!(checked as u64 > cases::of(3_000), "{checked}");
+    assert!(checked > 3_000, "{checked}");
 }
 
 #[test]

@@ -1,0 +1,4 @@
+//! Run these tests with `.ci/run porcupine`, which builds the server for them.
+
+mod simulated;
+mod torture;
