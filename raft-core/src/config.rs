@@ -34,7 +34,8 @@ use raft_proto::{Index, NodeId};
 /// 3. **The length of a tick.** All times are in ticks, and a tick is as long as the time between two calls
 ///    of [`tick`](crate::RawNode::tick). With the defaults, 100 ms is a good start for a local network. Make
 ///    ticks longer if a round trip between two nodes takes longer than a tick.
-/// 4. **The disk.** If you write `Ready`s in the background, set [`async_writes`](Config::async_writes).
+/// 4. **The disk.** With a real disk, set [`async_writes`](Config::async_writes), even if you write on the
+///    same thread: see "The quick order" in the guide's chapter on the loop.
 /// 5. **Reads.** If you can rely on the nodes' clocks, [`lease_reads`](Config::lease_reads) saves a round
 ///    trip for each read.
 ///

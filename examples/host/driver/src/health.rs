@@ -12,8 +12,8 @@
 //! # Limits
 //!
 //! - A disk, a link or a state machine is only found to be stuck while an entry waits for it.
-//! - A follower learns from its leader that it lags or isn't heard. A leader of version 0.1.0 doesn't tell.
-//! - A link between two followers is judged by its connections, and only if one end is later than 0.1.1.
+//! - A follower learns from its leader that it lags or isn't heard.
+//! - A link between two followers is judged by its connections.
 //! - The result describes one moment, and reserves nothing. Two operators can each be told that their node
 //!   can be stopped.
 

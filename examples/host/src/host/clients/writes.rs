@@ -75,9 +75,6 @@ impl<M: Machine> Host<M> {
     /// [`remembered_clients`](crate::Settings::remembered_clients). After that it is `Expired`, except
     /// that serial 1 looks like a new client unless you pass [`WriteOptions::since`].
     ///
-    /// Until an upgrade from version 0.1.0 is complete, a call with serial 1 doesn't retry after an unknown
-    /// outcome, and a reused id isn't noticed.
-    ///
     /// # Errors
     /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and
     /// command. After [`WriteError::Expired`], the command has taken effect once or not at all. Another

@@ -36,7 +36,7 @@ impl<M: Machine> Host<M> {
     /// as on a stopped node. Remove the files of a [machine on disk](crate::DurableMachine) yourself.
     ///
     /// # Errors
-    /// Returns [`AdminError::Refused`] for the first group, and while a member runs version 0.1.0. After
+    /// Returns [`AdminError::Refused`] for the first group, and while a member is too old for this. After
     /// [`AdminError::Unknown`], repeat the request.
     pub async fn delete_group(&self, id: GroupId) -> Result<(), AdminError> {
         self.first().operate(Operation::DeleteGroup(id), self.deadline()).await

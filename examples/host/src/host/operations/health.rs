@@ -53,7 +53,7 @@ impl<M: Machine> Host<M> {
     /// which nodes [can be stopped](ClusterHealth::can_stop). Works on any node, also without a leader.
     ///
     /// It asks each member, and counts one as failed if it doesn't respond to this node within a second. It
-    /// doesn't see a group whose members all fail to respond or run version 0.1.0.
+    /// doesn't see a group whose members all fail to respond.
     pub async fn cluster_health(&self) -> ClusterHealth {
         cluster_health(self.untyped()).await
     }
