@@ -131,8 +131,8 @@ impl Meter {
 
     /// Returns whether a write that begins with this time `left` may well be late.
     pub(super) fn doubts(&self, left: Duration) -> bool {
-        // A longer latency was a stall, which has ended.
-        left < self.latency.min(max_time(self.base)) * 3 / 2
+        // A longer latency may have been a stall. So may the base, if the stalled write was alone.
+        left < self.latency.min(MAX_DELAY) * 3 / 2
     }
 
     /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than

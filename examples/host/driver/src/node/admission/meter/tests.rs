@@ -123,3 +123,12 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     meter.advance(true, TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
 }
+
+#[test]
+fn a_stall_casts_no_doubt_on_the_writes_that_have_waited_behind_it() {
+    for is_alone in [false, true] {
+        let mut meter = Meter::default();
+        meter.on_finished(1, meter.start(is_alone, Duration::ZERO), TIMEOUT * 9 / 10);
+        assert!(!meter.doubts(TIMEOUT / 10));
+    }
+}
