@@ -142,6 +142,9 @@
 //! snapshot might lose a rare value that is soon overwritten, make that value frequent in `command`. A
 //! failure that depends on a clock or on the order of a `HashMap` may not repeat in every replay.
 //!
+//! A `check` that reads the state fails a run only if it refuses a command that it has accepted before.
+//! Otherwise it shows only in [`Report::refused_by_check`].
+//!
 //! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a
 //! crash.
 //!
@@ -208,7 +211,7 @@ pub use settings::Remedy;
 ///
 /// - `open` returns a node's machine, as you pass it to `Host::group`. It is called at
 ///   each start, with the node's own directory, which is temporary and empty at first.
-/// - `command` returns a random command. Those that the machine's `check` refuses are skipped, and counted in
+/// - `command` returns a random command. Those that the machine's `check` refuses are skipped: see
 ///   [`Report::refused_by_check`].
 /// - `view` returns a copy or a digest of everything in the state that must be equal on all nodes.
 ///

@@ -163,7 +163,10 @@ impl<'a> Requests<'a> {
                 return Ok(Some(command));
             }
         }
-        Err(format!("`check` refuses {REFUSALS} commands in a row on {at}"))
+        Err(format!(
+            "`check` refuses {REFUSALS} commands in a row on {at}. Either `command` returns no valid ones, \
+             or `check` reads the state, which it must not"
+        ))
     }
 
     /// Passes commands to a replica. Some get a single attempt without a deadline, which must end by itself.
