@@ -48,7 +48,7 @@ struct WriteCall {
     /// The last index that was committed before the call.
     after: Index,
     is_forwarded: bool,
-    outcome: Receiver<WriteResult>,
+    outcome: Box<dyn FnMut() -> Result<WriteResult, TryRecvError>>,
     /// The service, if the write is its own.
     caller: Option<Caller>,
 }
@@ -80,17 +80,20 @@ impl Clients {
         Clients { writes: Vec::new(), reads: Vec::new(), written: 0, ledger: Ledger::default() }
     }
 
-    /// Begins a write on a node, when the log is committed up to `after`.
-    pub(super) fn write(
+    /// Begins a write on a node, when the log is committed up to `after`. `hide` converts its output.
+    pub(super) fn write<T: 'static>(
         &mut self,
         node: Place,
         command: Bytes,
         after: Index,
         is_forwarded: bool,
-    ) -> Write<Box<dyn Output>> {
+        hide: fn(Applied<T>) -> Applied<Box<dyn Output>>,
+    ) -> Write<T> {
         self.written += 1;
         self.ledger.on_sent(&command);
-        let (number, (answer, outcome)) = (self.written, oneshot::channel());
+        let number = self.written;
+        let (answer, mut answered) = oneshot::channel::<Result<_, WriteError>>();
+        let outcome = Box::new(move || Ok(answered.try_recv()?.map(hide)));
         self.writes.push(WriteCall {
             number,
             node,
@@ -144,7 +147,7 @@ impl Clients {
     ) -> Check<Vec<Ended>> {
         let mut ended = Vec::new();
         while let Some((call, outcome)) =
-            take_ended(&mut self.writes, |it| (it.node == node).then_some(&mut it.outcome))
+            take_ended(&mut self.writes, |it| (it.node == node).then(&mut it.outcome))
         {
             let outcome =
                 outcome.ok_or_else(|| format!("{node} drops write {} without an outcome", call.number))?;
@@ -164,7 +167,7 @@ impl Clients {
             }
         }
         while let Some((call, outcome)) =
-            take_ended(&mut self.reads, |it| (it.node == node).then_some(&mut it.outcome))
+            take_ended(&mut self.reads, |it| (it.node == node).then(|| it.outcome.try_recv()))
         {
             match outcome {
                 Some(Ok(())) if applied < call.least => {
@@ -251,13 +254,13 @@ impl Clients {
     }
 }
 
-/// Removes the first call that has ended among those with a `receiver`. Also returns its outcome.
+/// Removes the first call that has ended among those that `poll` looks at. Also returns its outcome.
 fn take_ended<C, T>(
     calls: &mut Vec<C>,
-    receiver: impl Fn(&mut C) -> Option<&mut Receiver<T>>,
+    poll: impl Fn(&mut C) -> Option<Result<T, TryRecvError>>,
 ) -> Option<(C, Option<T>)> {
     for at in 0..calls.len() {
-        match receiver(&mut calls[at]).map(Receiver::try_recv) {
+        match poll(&mut calls[at]) {
             None | Some(Err(TryRecvError::Empty)) => {}
             Some(outcome) => return Some((calls.remove(at), outcome.ok())),
         }

@@ -222,7 +222,7 @@ impl<'a> Cluster<'a> {
         let is_forwarded = self.replica(at).is_some_and(|it| !it.leads());
         let Group { clients, reference } = &mut self.groups[at.group];
         let Write { number, answer, .. } =
-            clients.write(at, unstamped(command), reference.last(), is_forwarded);
+            clients.write(at, unstamped(command), reference.last(), is_forwarded, std::convert::identity);
         let (command, policy) =
             match machine::Envelope::open(command).filter(|_| self.subject.profile().has_codec) {
                 Some((envelope, inner)) => {

@@ -19,6 +19,7 @@ use super::requests::Requests;
 pub(crate) use super::settings::Program;
 use super::settings::{QUICK, Settings, Setup};
 use super::slots::Slot;
+use super::subject::hide_output;
 use super::typed::Functions;
 use super::{cluster, damage, liveness, script};
 use crate::disk::internal::simulated::Guard;
@@ -168,7 +169,7 @@ impl Cluster {
     pub(crate) fn write(&mut self, on: u64) -> oneshot::Receiver<Result<Applied<u64>, WriteError>> {
         let (at, is_forwarded) = (Place { id: id(on), group: self.group }, !self.replica(on).leads());
         let cluster::Group { clients, reference } = &mut self.requests.cluster.groups[at.group];
-        let write = clients.write(at, vec![0; 8].into(), reference.last(), is_forwarded);
+        let write = clients.write(at, vec![0; 8].into(), reference.last(), is_forwarded, hide_output::<u64>);
         let (caller, outcome) = typed_caller();
         clients.report_last_to(caller);
         self.driver(on).submit_any(vec![write.into()], true);
