@@ -132,6 +132,13 @@ impl LossDetector {
     }
 }
 
+/// Returns whether a missing append that has arrived restarts the timeout. One that has passed a much larger
+/// append doesn't: where small appends keep swapping places, the large one would never be overdue.
+pub(super) fn is_progress(append: &Append, board: &Scoreboard) -> bool {
+    let Some(first) = board.missing.front() else { return true };
+    append.number > 0 || append.last <= first.prev || first.bytes / 2 <= append.bytes.max(PACKET_BYTES)
+}
+
 /// Returns whether a missing append that has arrived was only late. A retransmission arrives whole, and after
 /// most appends that had left before it.
 pub(super) fn was_late(append: &Append, board: &Scoreboard) -> bool {

@@ -124,7 +124,9 @@ impl Recovery {
     /// Handles the arrival of a missing append.
     fn on_arrived(&mut self, append: &Append) {
         self.arrived = self.arrived.max((append.sent, append.number));
-        self.detector.on_progress();
+        if loss::is_progress(append, &self.board) {
+            self.detector.on_progress();
+        }
         if loss::was_late(append, &self.board) {
             let only_by_size = (append.number, append.state) == (0, State::InFlight);
             self.on_reordered(if only_by_size { 1 } else { self.board.seen().since(append.last) });

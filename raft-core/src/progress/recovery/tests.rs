@@ -252,3 +252,19 @@ fn a_report_from_inside_an_append_belongs_to_an_earlier_pipeline() {
     link.send(MIB);
     assert!(report(&mut link, 1, 2, false));
 }
+
+#[test]
+fn small_appends_that_swap_places_do_not_delay_the_copy_of_a_large_one() {
+    let mut link = Link::with([4 * MIB]);
+    link.wire.clear();
+    link.recovery.on_reordered(1);
+    for _ in 0..7 {
+        link.send(100);
+        link.send(100);
+        while let Some(append) = link.wire.pop_back() {
+            link.receive(append);
+        }
+        link.tick();
+    }
+    assert_eq!(link.retransmitted, [1]);
+}
