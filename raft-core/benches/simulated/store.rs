@@ -16,7 +16,7 @@ use super::model::Log;
 const PAGES: usize = 16;
 /// The ticks for which applied entries are kept, and the longer time that a snapshot takes.
 const MARGIN_TICKS: usize = 10;
-const SNAPSHOT_TICKS: u32 = 20;
+pub(crate) const SNAPSHOT_TICKS: u32 = 20;
 
 pub(super) struct Store {
     pub(super) memory: MemoryStorage,

@@ -5,7 +5,7 @@
 //! trial SEED NUMBER                      prints the costs of one trial
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -21,8 +21,10 @@ use crate::simulated::replica::Replica;
 const MAX_WORSE: f64 = 0.003;
 /// The share of worlds that may keep a trace. `BENCHMARKS.md` names the known kinds.
 const MAX_TRACES: f64 = 0.001;
-/// The ratio of a cost that fails the check in a single world.
+/// The ratio of a cost from which a world is far worse, and the share of such worlds. The known kinds come
+/// close to that ratio, so chance would decide if none were allowed.
 const MAX_RATIO: f64 = 10.0;
+const MAX_FAR_WORSE: f64 = 0.0001;
 
 /// Another library's name, and the program that runs its trials.
 type Rival<'a> = (&'a str, &'a str);
@@ -48,7 +50,8 @@ pub(crate) fn run<R: Replica>() -> Option<ExitCode> {
 #[derive(Default)]
 struct Tally<'a> {
     traces: u64,
-    far_worse: u64,
+    /// The seeds, because a world counts once for all rivals.
+    far_worse: BTreeSet<u64>,
     worse: BTreeMap<&'a str, u64>,
     by_design: BTreeMap<(&'a str, Design), u64>,
 }
@@ -71,20 +74,21 @@ fn judge_all<R: Replica>(seeds: Range<u64>, rivals: &[Rival<'_>]) -> bool {
     });
 
     let Tally { traces, far_worse, worse, by_design } = tally.into_inner().unwrap();
+    let far_worse = far_worse.len() as u64;
     // With that share, a few runs in a thousand exceed their limit by chance.
-    let [limit, trace_limit] = [MAX_WORSE, MAX_TRACES].map(|share| {
+    let [limit, trace_limit, far_limit] = [MAX_WORSE, MAX_TRACES, MAX_FAR_WORSE].map(|share| {
         let expected = share * count as f64;
         (expected + 3.5 * expected.sqrt()) as u64
     });
     println!("of {count} worlds, {traces} keep a trace, where the limit is {trace_limit}");
-    println!("{far_worse} are {MAX_RATIO} times as bad as elsewhere, where the limit is 0");
+    println!("{far_worse} are {MAX_RATIO} times as bad as elsewhere, where the limit is {far_limit}");
     for (name, _) in rivals {
         println!("{} are worse than {name}, where the limit is {limit}", worse.get(name).unwrap_or(&0));
     }
     for ((name, design), count) in by_design {
         println!("{count} are behind {name} by design: {design:?}");
     }
-    traces <= trace_limit && far_worse == 0 && worse.values().all(|count| *count <= limit)
+    traces <= trace_limit && far_worse <= far_limit && worse.values().all(|count| *count <= limit)
 }
 
 fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex<Tally<'a>>) {
@@ -123,7 +127,9 @@ fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex
         if let Some(worst) = found.iter().map(Excess::ratio).reduce(f64::max) {
             report(&format!("{worst:.0} times as bad as {name}: {}", judge::describe(&found)));
             *tally.worse.entry(name).or_default() += 1;
-            tally.far_worse += u64::from(worst >= MAX_RATIO);
+            if worst >= MAX_RATIO {
+                tally.far_worse.insert(world.seed);
+            }
         } else if let Some(design) = design {
             *tally.by_design.entry((name, design)).or_default() += 1;
         }

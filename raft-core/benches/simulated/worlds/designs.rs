@@ -3,7 +3,8 @@
 use super::draw::{Disturbance, World};
 use super::judge::Excess;
 use super::measures::{Measure, Phase};
-use crate::simulated::model::{MILLISECOND, SECOND};
+use crate::simulated::model::{Log, MILLISECOND, SECOND, TICK};
+use crate::simulated::store::SNAPSHOT_TICKS;
 
 /// The election timeout of all libraries.
 const TIMEOUT: u64 = SECOND;
@@ -17,7 +18,8 @@ pub(super) enum Design {
     /// about that length costs an election, which others may be spared.
     PromptFailover,
     /// A leader that loses its quorum again and again may be the cause, so it lets the others go first. If it
-    /// isn't, each outage lasts up to a timeout longer.
+    /// isn't, each outage lasts up to a timeout longer. If it is, the others write on during its outages, so
+    /// it can need a snapshot after each.
     SuspectedLeader,
     /// The first successors campaign at short intervals, and overlap if a round trip is longer than those.
     OrderedSuccession,
@@ -44,9 +46,13 @@ impl Design {
         let cuts_leader = world.disturbance == Delay
             || world.hits_leader && matches!(world.disturbance, Broken | Deaf | Mute | Dark | Down | Crash);
         let is_short_wait = excess.own - excess.other <= waits * TIMEOUT / MILLISECOND;
+        let recurs = cuts_leader && world.count > 1 && world.length >= TIMEOUT * 8 / 10;
+        let is_one_snapshot = world.model.log == Log::Compacted
+            && excess.measure == CatchUpTime
+            && excess.own - excess.other <= u64::from(SNAPSHOT_TICKS + 1) * TICK / MILLISECOND;
         if loses && is_large && is_short_wait {
             Some(Design::PatientWithLargeAppends)
-        } else if cuts_leader && world.count > 1 && world.length >= TIMEOUT * 8 / 10 && is_short_wait {
+        } else if recurs && (is_short_wait || is_one_snapshot) {
             Some(Design::SuspectedLeader)
         } else if cuts_leader && world.is_slow() {
             Some(Design::OrderedSuccession)
