@@ -369,6 +369,11 @@ impl<S: Store> Disk<S> {
         state.cache.iter_mut().for_each(Cache::finish_fetches);
     }
 
+    /// Loads all entries of a cold log that the core has asked for.
+    pub(crate) fn load_whole_ranges(&self) {
+        self.0.borrow_mut().cache.iter_mut().for_each(Cache::load_whole_ranges);
+    }
+
     /// Makes each entry wait for a [fetch](Disk::fetch), and forgets those that were loaded.
     pub(crate) fn make_cold(&self) {
         self.0.borrow_mut().cache = Some(Cache::at_start());

@@ -12,32 +12,40 @@ const PAGES: usize = 32;
 /// The entries of a cold log that are in memory, and those that the core has asked for.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    loaded: VecDeque<Index>,
-    wanted: Vec<Index>,
+    loaded: VecDeque<Range<Index>>,
+    wanted: Vec<Range<Index>>,
 }
 
 impl Cache {
     /// Returns the cache of a starting node, which must have loaded entry 1.
     pub(super) fn at_start() -> Cache {
-        Cache { loaded: [Index::new(1)].into(), wanted: Vec::new() }
+        Cache { loaded: [page_at(Index::new(1))].into(), wanted: Vec::new() }
     }
 
     /// Returns the part of the range that is loaded, or begins to fetch it.
     pub(super) fn loaded(&mut self, range: Range<Index>) -> Result<Range<Index>, StorageError> {
-        let mut pages = self.loaded.iter().map(|first| *first..first.plus(PAGE_ENTRIES));
-        if let Some(page) = pages.rfind(|page| page.contains(&range.start)) {
+        if let Some(page) = self.loaded.iter().rfind(|page| page.contains(&range.start)) {
             return Ok(range.start..range.end.min(page.end));
         }
-        if !self.wanted.contains(&range.start) {
-            self.wanted.push(range.start);
+        if self.wanted.iter().all(|wanted| wanted.start != range.start) {
+            self.wanted.push(range);
         }
         Err(StorageError::Fetching)
     }
 
-    pub(super) fn finish_fetches(&mut self) {
+    /// Loads all entries that were asked for, instead of a page of them.
+    pub(super) fn load_whole_ranges(&mut self) {
         self.loaded.extend(self.wanted.drain(..));
+    }
+
+    pub(super) fn finish_fetches(&mut self) {
+        self.loaded.extend(self.wanted.drain(..).map(|range| page_at(range.start)));
         self.loaded.drain(..self.loaded.len().saturating_sub(PAGES));
     }
+}
+
+fn page_at(first: Index) -> Range<Index> {
+    first..first.plus(PAGE_ENTRIES)
 }
 
 /// The snapshots of a durable state. They are taken only on demand, while the log is compacted further.

@@ -149,6 +149,10 @@ impl<P: Parts> World<P> {
             Action::Fetched(at) => {
                 self.coverage.hit(Mark::Fetched);
                 self.coverage.hit_input(self.nodes[at].is_cold, InputMark::ColdLog);
+                // The guide asks for this always. Here, each short page would cost a requested snapshot.
+                if self.nodes[at].raw.as_ref().is_some_and(|raw| raw.status().snapshot_wanted.is_some()) {
+                    self.nodes[at].disk.load_whole_ranges();
+                }
                 self.nodes[at].disk.fetch();
                 self.call(at, |raw| raw.on_entries_fetched())
             }
@@ -478,6 +482,8 @@ impl<P: Parts> World<P> {
     }
 
     fn reconfigure(&mut self, at: usize, limits: Limits) -> Check {
+        // A busy caller may still hold messages that were made within the old limits.
+        self.call(at, |_| {})?;
         let node = &mut self.nodes[at];
         let Some(raw) = &mut node.raw else { return Ok(()) };
         let result = raw.reconfigure(|config| {

@@ -137,6 +137,8 @@ fn rare_runs_violate_no_invariant() {
         910_009_436,
         910_067_021,
         910_080_247,
+        920_184_850,
+        920_193_387,
     ] {
         run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
     }
