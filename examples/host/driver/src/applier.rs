@@ -49,8 +49,8 @@ pub use stored::StoredSnapshot;
 /// The number of characters of a reason from `check` that a leader sends to a follower.
 const MAX_REASON: usize = 256;
 
-type Check<'a> = &'a (dyn Fn(&Bytes) -> Result<(), WriteError> + Sync);
-type CheckOwn = fn(Check<'_>, &[Bytes], Duration) -> Vec<Result<(), WriteError>>;
+type CheckCommand<'a> = &'a (dyn Fn(&Bytes) -> Result<(), WriteError> + Sync);
+type CheckOwn = fn(CheckCommand<'_>, &[Bytes], Duration) -> Vec<Result<(), WriteError>>;
 type ApplyBatch<M> = fn(&mut M, &mut Batch<'_, <M as Machine>::Output>) -> Result<(), Fatal>;
 
 /// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,

@@ -9,14 +9,15 @@ mod known;
 mod outage;
 mod refusal;
 
-pub use claims::Claims;
+pub(crate) use claims::Claims;
 pub(crate) use duplicates::Duplicates;
 pub use first_start::Finding;
 pub(crate) use first_start::FirstStart;
 pub use identity::Identity;
 pub use known::Known;
 pub use outage::{Outage, Refusals};
-pub use refusal::{Code, Refusal, Rejection, VERSION};
+pub(crate) use refusal::Code;
+pub use refusal::{Refusal, Rejection, VERSION};
 
 /// The maximum number of nodes that are connected without being members.
 pub const MAX_GUESTS: usize = 16;

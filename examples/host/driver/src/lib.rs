@@ -94,6 +94,8 @@ pub mod internal {
     pub use crate::request::attempt::{Attempt, Claim};
 
     pub mod handshake {
-        pub use crate::handshake::*;
+        pub use crate::handshake::{
+            Finding, Identity, Known, MAX_GUESTS, Outage, Refusal, Refusals, Rejection, VERSION, hello,
+        };
     }
 }

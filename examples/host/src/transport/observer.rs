@@ -31,7 +31,7 @@ const MAX_CONNECTIONS: usize = 64;
 /// The pause after a connection couldn't be accepted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-type Question = Box<dyn FnOnce(&mut Waiting) + Send>;
+type RepairQuery = Box<dyn FnOnce(&mut Waiting) + Send>;
 
 /// Passes the peers' handshakes and packets to the node, and sends its responses.
 pub(crate) struct Observer {
@@ -39,7 +39,7 @@ pub(crate) struct Observer {
     pub(crate) tls: Option<Tls>,
     /// The addresses of the other nodes in the settings.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) questions: mpsc::Sender<Question>,
+    pub(crate) questions: mpsc::Sender<RepairQuery>,
     pub(crate) log: Logger,
 }
 

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::error::BackupError;
-use super::progress::{Meter, Metered, Progress};
+use super::progress::{ByteCounter, Metered, Progress};
 use crate::applier::SnapshotJob;
 use crate::disk::{AddressBook, GroupId, Uid};
 
@@ -71,7 +71,7 @@ pub(super) struct Header {
 /// Writes a backup, for a runtime of your own. Discard it and its output after an error.
 pub struct Writer<'a> {
     frames: Frames<'a>,
-    meter: Meter<'a>,
+    counter: ByteCounter<'a>,
 }
 
 impl<'a> Writer<'a> {
@@ -87,7 +87,7 @@ impl<'a> Writer<'a> {
         let mut frames =
             Frames { to, hasher: Xxh3::new(), summary: Summary { cluster, ..Summary::default() } };
         frames.put(MAGIC).map_err(BackupError::Io)?;
-        Ok(Writer { frames, meter: Meter::new(progress) })
+        Ok(Writer { frames, counter: ByteCounter::new(progress) })
     }
 
     /// Adds the state of a group, from [`Driver::back_up`](crate::driver::Driver::back_up).
@@ -100,7 +100,7 @@ impl<'a> Writer<'a> {
         if summary.groups.insert(group.0, index).is_some() {
             return Err(BackupError::of(group)("it is listed twice"));
         }
-        self.meter.begin(group);
+        self.counter.begin(group);
         let copy = || {
             self.frames.frame(&serde_json::to_vec(&Header {
                 cluster,
@@ -109,7 +109,7 @@ impl<'a> Writer<'a> {
                 term,
                 book,
             })?)?;
-            let mut chunks = BufWriter::with_capacity(CHUNK, Metered(&mut self.frames, &mut self.meter));
+            let mut chunks = BufWriter::with_capacity(CHUNK, Metered(&mut self.frames, &mut self.counter));
             write(&mut chunks)?;
             chunks.into_inner()?;
             self.frames.frame(&[])
@@ -253,10 +253,10 @@ impl<'a> Reader<'a> {
 /// # Errors
 /// Returns [`BackupError::Invalid`] if it is damaged or truncated, and [`BackupError::Io`] if `from` fails.
 pub fn verify(mut from: impl Read, progress: impl FnMut(&Progress) + Send) -> Result<Summary, BackupError> {
-    let (mut reader, mut meter) = (Reader::new(&mut from)?, Meter::new(progress));
+    let (mut reader, mut counter) = (Reader::new(&mut from)?, ByteCounter::new(progress));
     while let Some(header) = reader.next_group()? {
-        meter.begin(GroupId(header.group));
-        reader.state(&mut Metered(&mut io::sink(), &mut meter))?;
+        counter.begin(GroupId(header.group));
+        reader.state(&mut Metered(&mut io::sink(), &mut counter))?;
     }
     Ok(reader.summary)
 }

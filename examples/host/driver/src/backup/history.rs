@@ -9,7 +9,7 @@ use raft_core::Configuration;
 use raft_proto::{ConfState, Index, LogPosition, NodeId, Payload};
 
 use super::error::BackupError;
-use super::progress::Meter;
+use super::progress::ByteCounter;
 use super::staging::Staging;
 use crate::applier::{Applier, StoredSnapshot};
 use crate::disk::internal::{Layout, change_of};
@@ -31,8 +31,12 @@ pub struct History {
 }
 
 impl History {
-    pub(super) fn new(group: GroupId, merged: Merged, meter: &mut Meter<'_>) -> Result<History, BackupError> {
-        meter.begin(group);
+    pub(super) fn new(
+        group: GroupId,
+        merged: Merged,
+        counter: &mut ByteCounter<'_>,
+    ) -> Result<History, BackupError> {
+        counter.begin(group);
         let (members, mut book) = match merged.snapshot().map_err(BackupError::of(group))? {
             Some(file) => (file.metadata().conf_state.clone(), AddressBook::decode(file.attachment())),
             None => (merged.bootstrap().clone(), AddressBook::default()),
@@ -42,7 +46,7 @@ impl History {
         let mut members = Configuration::from_conf_state(&members).map_err(BackupError::of(group))?;
         for entries in merged.entries() {
             let entries = entries?;
-            meter.add(entries.iter().map(|entry| entry.payload.len()).sum());
+            counter.add(entries.iter().map(|entry| entry.payload.len()).sum());
             for change in entries.iter().filter_map(change_of) {
                 if is_known {
                     // A change that can't be applied had no effect on the cluster either.
@@ -103,7 +107,7 @@ impl History {
             return Err(BackupError::of(group)(NOTHING_LEFT));
         }
         admit_version(&self.book, M::KNOWN_COMMANDS).map_err(BackupError::of(group))?;
-        let mut applier = self.apply(machine, &mut staging.meter)?;
+        let mut applier = self.apply(machine, &mut staging.counter)?;
         adjust(&mut applier.machine.write());
         staging.add_job(group, applier.export(last, self.book.clone()).map_err(BackupError::of(group))?)
     }
@@ -111,11 +115,15 @@ impl History {
     /// Applies the log to a machine in memory, and returns the machine.
     #[doc(hidden)]
     pub fn state_machine<M: Machine>(&self, machine: M) -> Result<M, BackupError> {
-        let machine = self.apply(machine, &mut Meter::new(|_| ()))?.machine.into_inner();
+        let machine = self.apply(machine, &mut ByteCounter::new(|_| ()))?.machine.into_inner();
         machine.ok_or("the state machine is still in use").map_err(BackupError::of(self.group))
     }
 
-    fn apply<M: Machine>(&self, machine: M, meter: &mut Meter<'_>) -> Result<Applier<M>, BackupError> {
+    fn apply<M: Machine>(
+        &self,
+        machine: M,
+        counter: &mut ByteCounter<'_>,
+    ) -> Result<Applier<M>, BackupError> {
         let group = self.group;
         let (mut applier, _) = Applier::detached(machine, group).map_err(BackupError::of(group))?;
         if let Some(file) = self.merged.snapshot().map_err(BackupError::of(group))? {
@@ -125,7 +133,7 @@ impl History {
         }
         for entries in self.merged.entries() {
             for entry in entries? {
-                meter.add(entry.payload.len());
+                counter.add(entry.payload.len());
                 if let Payload::Normal(bytes) = &entry.payload {
                     applier.replay(entry.position(), bytes.clone()).map_err(BackupError::of(group))?;
                 }

@@ -9,7 +9,7 @@ use raft_proto::{Index, LogPosition, NodeId, Term};
 
 use super::error::BackupError;
 use super::format::{Reader, Summary};
-use super::progress::{Meter, Progress};
+use super::progress::{ByteCounter, Progress};
 use super::recovery::Recovery;
 use super::staging::Staging;
 use crate::applier::{Applier, SnapshotJob};
@@ -31,7 +31,7 @@ use crate::machine::{Machine, StateMachine};
 pub struct NewCluster<'a> {
     dir: PathBuf,
     owner: Identity,
-    meter: Meter<'a>,
+    counter: ByteCounter<'a>,
     allows_missing_groups: bool,
     checks_first_start: bool,
 }
@@ -51,7 +51,7 @@ impl<'a> NewCluster<'a> {
         NewCluster {
             dir: data_dir.into(),
             owner: Identity { node, cluster: "raft".to_owned() },
-            meter: Meter::new(|_| ()),
+            counter: ByteCounter::new(|_| ()),
             allows_missing_groups: false,
             checks_first_start: true,
         }
@@ -65,7 +65,7 @@ impl<'a> NewCluster<'a> {
 
     /// Sets a function that receives the progress.
     pub fn on_progress(self, report: impl FnMut(&Progress) + Send + 'a) -> Self {
-        NewCluster { meter: Meter::new(report), ..self }
+        NewCluster { counter: ByteCounter::new(report), ..self }
     }
 
     /// Sets whether to give up the groups that the source lacks, except for the first. They stay listed until
@@ -151,7 +151,7 @@ impl<'a> NewCluster<'a> {
     }
 
     fn stage(self) -> Result<Staging<'a>, BackupError> {
-        let staging = Staging::create(&self.dir, &self.owner, self.allows_missing_groups, self.meter)?;
+        let staging = Staging::create(&self.dir, &self.owner, self.allows_missing_groups, self.counter)?;
         if self.checks_first_start {
             staging.marks().declare_unstarted()?;
         }

@@ -26,14 +26,14 @@ impl fmt::Display for Progress {
 }
 
 /// Counts bytes, and reports them.
-pub(super) struct Meter<'a> {
+pub(super) struct ByteCounter<'a> {
     now: Progress,
     report: Box<dyn FnMut(&Progress) + Send + 'a>,
 }
 
-impl<'a> Meter<'a> {
-    pub(super) fn new(report: impl FnMut(&Progress) + Send + 'a) -> Meter<'a> {
-        Meter { now: Progress::default(), report: Box::new(report) }
+impl<'a> ByteCounter<'a> {
+    pub(super) fn new(report: impl FnMut(&Progress) + Send + 'a) -> ByteCounter<'a> {
+        ByteCounter { now: Progress::default(), report: Box::new(report) }
     }
 
     pub(super) fn begin(&mut self, group: GroupId) {
@@ -51,7 +51,7 @@ impl<'a> Meter<'a> {
 }
 
 /// A writer whose bytes count as progress.
-pub(super) struct Metered<'a, 'm>(pub(super) &'a mut dyn Write, pub(super) &'a mut Meter<'m>);
+pub(super) struct Metered<'a, 'm>(pub(super) &'a mut dyn Write, pub(super) &'a mut ByteCounter<'m>);
 
 impl Write for Metered<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

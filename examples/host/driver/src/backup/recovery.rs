@@ -8,7 +8,7 @@ use raft_proto::Index;
 
 use super::error::BackupError;
 use super::history::{History, NOTHING_LEFT};
-use super::progress::{Meter, Progress};
+use super::progress::{ByteCounter, Progress};
 use super::staging::Staging;
 use crate::disk::{GroupId, Identity, Merged, Remains};
 use crate::machine::Machine;
@@ -42,10 +42,10 @@ impl Recovery {
         dirs: impl IntoIterator<Item = impl AsRef<Path>>,
         progress: impl FnMut(&Progress) + Send,
     ) -> Result<Recovery, BackupError> {
-        let mut meter = Meter::new(progress);
+        let mut counter = ByteCounter::new(progress);
         let remains =
-            dirs.into_iter().map(|dir| Remains::read_with(dir.as_ref(), &mut |bytes| meter.add(bytes)));
-        Recovery::merge_with(remains.collect::<Result<_, _>>()?, &mut meter)
+            dirs.into_iter().map(|dir| Remains::read_with(dir.as_ref(), &mut |bytes| counter.add(bytes)));
+        Recovery::merge_with(remains.collect::<Result<_, _>>()?, &mut counter)
     }
 
     /// Merges the directories.
@@ -54,18 +54,18 @@ impl Recovery {
     /// Returns [`BackupError::Merge`] if they don't share one history, or another error if a file can't be
     /// read any more.
     pub fn merge(remains: Vec<Remains>) -> Result<Recovery, BackupError> {
-        Recovery::merge_with(remains, &mut Meter::new(|_| ()))
+        Recovery::merge_with(remains, &mut ByteCounter::new(|_| ()))
     }
 
-    fn merge_with(remains: Vec<Remains>, meter: &mut Meter<'_>) -> Result<Recovery, BackupError> {
+    fn merge_with(remains: Vec<Remains>, counter: &mut ByteCounter<'_>) -> Result<Recovery, BackupError> {
         let first = Merged::of(&remains, GroupId::FIRST).map_err(BackupError::Merge)?;
-        let (first, mut others) = (History::new(GroupId::FIRST, first, meter)?, Vec::new());
+        let (first, mut others) = (History::new(GroupId::FIRST, first, counter)?, Vec::new());
         let mut groups: BTreeSet<_> = remains.iter().flat_map(Remains::groups).collect();
         groups.retain(|group| *group != GroupId::FIRST && !first.book.groups().is_deleted(*group));
         for group in groups {
             let merged = Merged::after(&remains, group, None).map_err(BackupError::Merge)?;
             if !merged.last().index.is_zero() || merged.lost().is_some() {
-                others.push(History::new(group, merged, meter)?);
+                others.push(History::new(group, merged, counter)?);
             }
         }
         Ok(Recovery { remains, first, others })

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
 
 use super::error::BackupError;
-use super::progress::{Meter, Metered};
+use super::progress::{ByteCounter, Metered};
 use crate::applier::SnapshotJob;
 use crate::disk::internal::{Manifest, directory};
 use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Marks, Options, WriteBatch, platform};
@@ -35,7 +35,7 @@ pub(super) struct Staging<'a> {
     /// The groups that the source's cluster had, apart from the first.
     listed: Vec<GroupId>,
     allows_missing_groups: bool,
-    pub(super) meter: Meter<'a>,
+    pub(super) counter: ByteCounter<'a>,
 }
 
 fn failed(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> DiskError {
@@ -47,7 +47,7 @@ impl<'a> Staging<'a> {
         target: &Path,
         owner: &Identity,
         allows_missing_groups: bool,
-        meter: Meter<'a>,
+        counter: ByteCounter<'a>,
     ) -> Result<Staging<'a>, DiskError> {
         // This drops a trailing slash.
         let target: PathBuf = target.components().collect();
@@ -69,7 +69,7 @@ impl<'a> Staging<'a> {
             groups: BTreeMap::new(),
             listed: Vec::new(),
             allows_missing_groups,
-            meter,
+            counter,
         })
     }
 
@@ -88,7 +88,7 @@ impl<'a> Staging<'a> {
         if self.groups.contains_key(&group) {
             return Err(BackupError::of(group)("it is listed twice"));
         }
-        self.meter.begin(group);
+        self.counter.begin(group);
         self.listed.extend(old.groups().iter());
         let (conf_state, book) =
             (ConfState::of_voters([self.node]), old.refounded(self.node, self.disk.uid()));
@@ -96,7 +96,7 @@ impl<'a> Staging<'a> {
         let (store, metadata) =
             (self.disk.snapshots.group(group), SnapshotMetadata { conf_state, index, term });
         let mut file = store.create(metadata, book.encode()).map_err(BackupError::of(group))?;
-        write(&mut Metered(&mut file, &mut self.meter))?;
+        write(&mut Metered(&mut file, &mut self.counter))?;
         let snapshot = Some(file.finish().map_err(BackupError::of(group))?);
         self.commit(WriteBatch { group, snapshot, ..WriteBatch::default() }, LogPosition { term, index })
     }
@@ -111,7 +111,7 @@ impl<'a> Staging<'a> {
         entries.retain(|entry| Some(&entry.index) > self.groups.get(&group));
         let Some(last) = entries.last().map(Entry::position) else { return Ok(()) };
         for entry in &mut entries {
-            self.meter.add(entry.payload.len());
+            self.counter.add(entry.payload.len());
             if !matches!(entry.payload, Payload::Normal(_) | Payload::TermStart) {
                 entry.payload = Payload::RefusedChange;
             }

@@ -5,7 +5,7 @@
 use raft_core::{AckError, StartError, Storage};
 use raft_proto::{NodeId, Snapshot, SnapshotMetadata};
 
-use super::setup::Connection;
+use super::setup::ApplierParts;
 use super::{Applier, Driver, DriverOptions, Write};
 use crate::applier::AnyMachine;
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError};
@@ -62,7 +62,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     #[deprecated(note = "use `Driver::open` or `Driver::open_storage`")]
     pub fn new(options: DriverOptions, storage: S, state: State<M>) -> Result<Driver<M, S>, StartError> {
         let applier = Applier::new(state.machine, options.directory, options.group, options.log.clone());
-        let driver = Driver::start(options, storage, state.metadata, state.book, Connection::to(&applier))?;
+        let driver = Driver::start(options, storage, state.metadata, state.book, ApplierParts::to(&applier))?;
         Ok(Driver { applier: Some(Box::new(AnyMachine::new(applier))), ..driver })
     }
 

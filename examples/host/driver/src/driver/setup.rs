@@ -39,16 +39,16 @@ use crate::parts::write_trace::WriteTrace;
 use crate::protocol::relay::Outbox;
 
 /// The parts of an applier that its driver uses.
-pub(super) struct Connection<M> {
+pub(super) struct ApplierParts<M> {
     machine: Shared<M>,
     mailbox: Arc<Mailbox>,
     /// The last index that the state machine includes at the start.
     applied: Index,
 }
 
-impl<M: Machine> Connection<M> {
-    pub(super) fn to(applier: &Applier<M>) -> Connection<M> {
-        Connection {
+impl<M: Machine> ApplierParts<M> {
+    pub(super) fn to(applier: &Applier<M>) -> ApplierParts<M> {
+        ApplierParts {
             machine: applier.machine.clone(),
             mailbox: applier.mailbox.clone(),
             applied: applier.applied(),
@@ -66,7 +66,7 @@ impl Driver<(), Offering<LogReader>> {
     ) -> Result<Self, OpenError> {
         snapshots.quarantine().check().map_err(OpenError::Disk)?;
         let latest = machine.applier.load(&log, snapshots)?;
-        let applier = Connection {
+        let applier = ApplierParts {
             machine: machine.facts.clone(),
             mailbox: machine.mailbox.clone(),
             applied: machine.applier.applied(),
@@ -93,7 +93,7 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         snapshots.quarantine().check().map_err(OpenError::Disk)?;
         let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
         let latest = applier.load(&log, snapshots)?;
-        Ok((Driver::beside(Connection::to(&applier), options, log, latest)?, applier))
+        Ok((Driver::beside(ApplierParts::to(&applier), options, log, latest)?, applier))
     }
 }
 
@@ -111,13 +111,13 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
         let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
         applier.open(snapshot.as_mut().map(|snapshot| snapshot as _), |index| storage.term(index).ok())?;
         let latest = snapshot.map(|it| (it.metadata, it.book));
-        Ok((Driver::beside(Connection::to(&applier), options, storage, latest)?, applier))
+        Ok((Driver::beside(ApplierParts::to(&applier), options, storage, latest)?, applier))
     }
 }
 
 impl<M, S: Storage> Driver<M, Offering<S>> {
     fn beside(
-        applier: Connection<M>,
+        applier: ApplierParts<M>,
         options: DriverOptions,
         storage: S,
         snapshot: Option<(SnapshotMetadata, AddressBook)>,
@@ -153,7 +153,7 @@ impl<M, S: Storage> Driver<M, S> {
         storage: S,
         metadata: SnapshotMetadata,
         book: AddressBook,
-        applier: Connection<M>,
+        applier: ApplierParts<M>,
     ) -> Result<Driver<M, S>, StartError> {
         let DriverOptions { group, config, directory, snapshot_every, log } = options;
         let SnapshotMetadata { conf_state, index, term } = metadata;

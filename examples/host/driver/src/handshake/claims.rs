@@ -18,7 +18,7 @@ use crate::disk::Uid;
 
 /// The recent claims on a node that has bootstrapped its cluster.
 #[derive(Debug)]
-pub struct Claims {
+pub(crate) struct Claims {
     is_first_start: bool,
     /// The time of each member's last claim, and whether the member has run for longer than this node.
     recent: BTreeMap<(Uid, NodeId), (Duration, bool)>,
@@ -29,13 +29,18 @@ impl Claims {
     pub(crate) const WINDOW: Duration = Duration::from_secs(10);
 
     /// Starts without claims. A node's first start is one with an empty log.
-    pub fn new(is_first_start: bool) -> Claims {
+    pub(crate) fn new(is_first_start: bool) -> Claims {
         Claims { is_first_start, recent: BTreeMap::new() }
     }
 
     /// Handles a node of another cluster that wants to connect to this one, given this node's uptime and the
     /// number of its voters. Returns the members that claim this node, if it must stop.
-    pub fn on_refused(&mut self, other: &Identity, uptime: Duration, voters: usize) -> Option<Vec<NodeId>> {
+    pub(crate) fn on_refused(
+        &mut self,
+        other: &Identity,
+        uptime: Duration,
+        voters: usize,
+    ) -> Option<Vec<NodeId>> {
         let cluster = other.your_directory.and(other.cluster_uid)?;
         self.recent.retain(|_, (at, _)| uptime.saturating_sub(*at) < Claims::WINDOW);
         self.recent.insert((cluster, other.id), (uptime, Duration::from_millis(other.uptime_ms) > uptime));

@@ -8,7 +8,8 @@ use raft_proto::Index;
 use super::in_memory::{StateMachine, WriteSnapshot};
 
 /// Takes the place of the user's type in a handle, so that the code for it is compiled once, and not in each
-/// user's crate. Such a handle must not create a write or a read.
+/// user's crate. Such a handle panics if it reads, writes or asks for the machine, and its constants aren't
+/// the user's.
 pub enum Untyped {}
 
 impl StateMachine for Untyped {

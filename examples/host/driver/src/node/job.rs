@@ -29,7 +29,7 @@ pub struct Job {
     pub(super) lock: Option<SnapshotStore>,
 }
 
-type Work = Box<dyn FnOnce(&mut dyn Pace) -> Outcome + Send>;
+type Work = Box<dyn FnOnce(&mut dyn Pace) -> JobOutcome + Send>;
 
 /// The purpose of a [`Job`], by which you can choose its thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +56,10 @@ pub enum JobKind {
 pub struct Done {
     pub(super) process: Uid,
     pub(super) group: GroupId,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: JobOutcome,
 }
 
-pub(crate) enum Outcome {
+pub(crate) enum JobOutcome {
     Written(LogWritten),
     Applied,
     Snapshot(Result<Snapshot, String>),
@@ -134,7 +134,7 @@ impl Job {
     #[doc(hidden)]
     pub fn run_paced(self, pace: &mut dyn Pace) -> Done {
         let Job { group, process, work, lock, .. } = self;
-        let outcome = caught(|| Ok(work(pace))).unwrap_or_else(|why| Outcome::Failed(Fatal::other(why)));
+        let outcome = caught(|| Ok(work(pace))).unwrap_or_else(|why| JobOutcome::Failed(Fatal::other(why)));
         drop(lock);
         Done { process, group, outcome }
     }
@@ -142,7 +142,7 @@ impl Job {
     pub(super) fn new(
         kind: JobKind,
         group: GroupId,
-        work: impl FnOnce(&mut dyn Pace) -> Outcome + Send + 'static,
+        work: impl FnOnce(&mut dyn Pace) -> JobOutcome + Send + 'static,
     ) -> Job {
         Job { kind, group, process: Uid(0), work: Box::new(work), lock: None }
     }
@@ -159,14 +159,14 @@ impl Job {
                 (job.write)(&mut Paced { pace, to: &mut file, is_pressing: &is_pressing })?;
                 file.finish()
             };
-            Outcome::Snapshot(caught(|| make().map_err(|error| error.to_string())))
+            JobOutcome::Snapshot(caught(|| make().map_err(|error| error.to_string())))
         })
     }
 
     pub(super) fn digest(group: GroupId, job: DigestJob) -> Job {
         Job::new(JobKind::Digest, group, |pace| {
             let hash = caught(|| job.run(|| pace.is_cancelled()).map_err(|error| error.to_string()));
-            Outcome::Digest(hash.map_err(io::Error::other))
+            JobOutcome::Digest(hash.map_err(io::Error::other))
         })
     }
 
@@ -174,7 +174,7 @@ impl Job {
     pub(super) fn cleanup(group: GroupId, unused: Vec<SnapshotJob>) -> Job {
         Job::new(JobKind::Cleanup, group, |_| {
             drop(unused);
-            Outcome::Dropped
+            JobOutcome::Dropped
         })
     }
 }

@@ -9,7 +9,7 @@ use super::write::{Applied, Write, WriteError};
 use crate::oneshot::error::TryRecvError;
 use crate::oneshot::{self, Receiver, Sender};
 
-type WriteResult<T> = Result<Applied<T>, WriteError>;
+pub(crate) type WriteResult<T> = Result<Applied<T>, WriteError>;
 
 trait AnySender: Any + Send + Sync {
     fn is_closed(&self) -> bool;

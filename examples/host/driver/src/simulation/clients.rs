@@ -11,7 +11,7 @@ use super::outcome::{Check, Mark, Report};
 use super::place::Place;
 use super::reference::Reference;
 use super::remembered::Effect;
-use super::subject::{Output, WriteResult};
+use super::subject::{AnyWriteResult, Output};
 use crate::machine::Envelope;
 use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
 use crate::request::write::{Applied, Write, WriteError};
@@ -22,12 +22,12 @@ pub(super) fn unstamped(command: &Bytes) -> Bytes {
 }
 
 /// Receives the outcome of a write once it is checked.
-pub(super) type Caller = Box<dyn FnOnce(WriteResult) + Send + Sync>;
+pub(super) type OnChecked = Box<dyn FnOnce(AnyWriteResult) + Send + Sync>;
 
 /// Returns a caller, and the channel in which it gives the output its type back.
-pub(super) fn typed_caller<T: Output>() -> (Caller, Receiver<Result<Applied<T>, WriteError>>) {
+pub(super) fn typed_caller<T: Output>() -> (OnChecked, Receiver<Result<Applied<T>, WriteError>>) {
     let (sender, receiver) = oneshot::channel();
-    let caller = |result: WriteResult| match result {
+    let caller = |result: AnyWriteResult| match result {
         Ok(Applied { term, index, output }) => {
             let output: Box<dyn Any> = output;
             debug_assert!(output.is::<T>(), "all writes of a run have one type of output");
@@ -48,9 +48,9 @@ struct WriteCall {
     /// The last index that was committed before the call.
     after: Index,
     is_forwarded: bool,
-    outcome: Box<dyn FnMut() -> Result<WriteResult, TryRecvError>>,
+    outcome: Box<dyn FnMut() -> Result<AnyWriteResult, TryRecvError>>,
     /// The service, if the write is its own.
-    caller: Option<Caller>,
+    caller: Option<OnChecked>,
 }
 
 struct ReadCall {
@@ -107,7 +107,7 @@ impl Clients {
     }
 
     /// Passes the outcome of the latest write on, once it is checked.
-    pub(super) fn report_last_to(&mut self, caller: Caller) {
+    pub(super) fn report_last_to(&mut self, caller: OnChecked) {
         if let Some(call) = self.writes.last_mut() {
             call.caller = Some(caller);
         }

@@ -5,7 +5,7 @@ use raft_proto::{ConfState, Index, NodeId};
 
 use super::outcome::Check;
 use super::reference::{Reference, explain_failure};
-use crate::node::job::{Done, Job, Outcome};
+use crate::node::job::{Done, Job, JobOutcome};
 use crate::node::turn::group::Group;
 
 pub(super) type Replica = Group;
@@ -27,7 +27,8 @@ impl Replica {
     pub(super) fn run_task(&self, job: Job, reference: &Reference<'_>) -> Check<(Done, Option<Index>)> {
         let restored = || self.machine.mailbox.reports(|reports| reports.restored);
         let (before, done) = (restored(), job.run());
-        let panic = if let Outcome::Failed(failure) = &done.outcome { Some(failure.clone()) } else { None };
+        let panic =
+            if let JobOutcome::Failed(failure) = &done.outcome { Some(failure.clone()) } else { None };
         if let Some(failure) =
             panic.or_else(|| self.machine.mailbox.reports(|reports| reports.failure.clone()))
         {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_proto::{NodeId, Term};
 
-use super::clients::{Caller, typed_caller};
+use super::clients::{OnChecked, typed_caller};
 use super::cluster::Cluster;
 use super::node::Node;
 use super::outcome::Check;
@@ -25,7 +25,7 @@ pub const TURN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Takes a turn, given the reference's machine. Returns its writes.
 pub(super) type Service<'a> = dyn Fn(Scene<'_>, &dyn Any) -> Vec<ServiceWrite> + 'a;
-type ServiceWrite = (NodeId, Bytes, Caller);
+type ServiceWrite = (NodeId, Bytes, OnChecked);
 type Outcome<M> = Result<Applied<<M as Machine>::Output>, WriteError>;
 
 /// The part of a [`Turn`] that doesn't depend on the machine's type.

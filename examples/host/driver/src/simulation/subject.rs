@@ -24,7 +24,7 @@ pub(super) trait Output: Any + Debug + Send {}
 
 impl<T: Any + Debug + Send> Output for T {}
 
-pub(super) type WriteResult = Result<Applied<Box<dyn Output>>, WriteError>;
+pub(super) type AnyWriteResult = Result<Applied<Box<dyn Output>>, WriteError>;
 
 pub(super) fn hide_output<T: Output>(
     Applied { term, index, output }: Applied<T>,
@@ -56,7 +56,7 @@ pub(super) trait Subject {
     fn version_of(&self, command: &Bytes) -> u32;
     fn open_model(&self, directory: &Path) -> io::Result<Box<dyn Model + '_>>;
 
-    fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<WriteResult>) -> Request<Untyped>;
+    fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<AnyWriteResult>) -> Request<Untyped>;
     fn read(&self, mode: ReadMode, answer: Sender<Result<(), ReadError>>) -> Request<Untyped>;
 
     fn accepts(&self, machine: &AnyMachine, command: &Bytes) -> bool;

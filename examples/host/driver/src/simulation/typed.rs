@@ -13,7 +13,7 @@ use raft_core::{ReadError, ReadMode};
 use raft_proto::{Index, LogPosition};
 
 use super::difference::Difference;
-use super::subject::{Bug, Model, Output, Subject, WriteResult, hide_output, is_known};
+use super::subject::{AnyWriteResult, Bug, Model, Output, Subject, hide_output, is_known};
 use crate::applier::{AnyMachine, NewMachine};
 use crate::disk::{GroupId, Uid};
 use crate::fatal::Fatal;
@@ -64,7 +64,7 @@ impl<M: Machine<Output: Debug>, V: PartialEq + Debug> Subject for Functions<'_, 
         Ok(Box::new(TypedModel { functions: self, machine: RwLock::new(machine), states }))
     }
 
-    fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<WriteResult>) -> Request<Untyped> {
+    fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<AnyWriteResult>) -> Request<Untyped> {
         Request::<M>::write_with(command, policy, |result| drop(answer.send(result.map(hide_output))))
             .untyped()
     }

@@ -55,7 +55,7 @@ pub(super) struct Flight {
 }
 
 /// A flight that waits for the leader's reply.
-struct Forwarded {
+struct ForwardedFlight {
     flight: Flight,
     /// The id of its last request.
     request: u64,
@@ -66,7 +66,7 @@ struct Forwarded {
 #[derive(Default)]
 pub(super) struct Flights {
     term: Term,
-    forwarded: VecDeque<Forwarded>,
+    forwarded: VecDeque<ForwardedFlight>,
     /// The flights in the leader's log, each with its last index.
     appended: VecDeque<(Flight, Index)>,
     /// The sum of all amounts.
@@ -88,7 +88,7 @@ impl Flights {
     /// Notes writes that have changed the pipeline from `before` to `after`.
     pub(super) fn push(&mut self, flight: Flight, before: &Pipeline, after: &Pipeline) {
         if after.sent != before.sent {
-            self.forwarded.push_back(Forwarded { flight, request: after.sent, after: after.last_own });
+            self.forwarded.push_back(ForwardedFlight { flight, request: after.sent, after: after.last_own });
         } else if after.last_own != before.last_own {
             self.appended.push_back((flight, after.last_own));
         } else {
@@ -104,7 +104,7 @@ impl Flights {
         if pipeline.term != self.term || !pipeline.has_leader() {
             *self = Flights { term: pipeline.term, ..Flights::default() };
         }
-        while let Some(&Forwarded { flight, request, after }) = self.forwarded.front() {
+        while let Some(&ForwardedFlight { flight, request, after }) = self.forwarded.front() {
             let is_answered = request <= pipeline.answered;
             if is_answered && pipeline.last_own != after {
                 self.appended.push_back((flight, pipeline.last_own));

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft_core::ProposeError;
 
 use super::context::{Class, Context, Next, OpenRequest, Pending, Scope, no_group};
-use crate::driver::{Applied, Write, WriteError, WriteRetries};
+use crate::driver::{Write, WriteError, WriteRetries};
 use crate::machine::Machine;
+use crate::request::answer::WriteResult;
 use crate::request::attempt::{Attempt, Claim};
 
 /// The number of commands that a turn checks itself. A job checks the others, because `check` may be slow.
@@ -16,8 +17,6 @@ const CHECKS_PER_TURN: usize = 8;
 const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
 const UNFINISHED: WriteError =
     WriteError::Unknown("the write was not applied on this node in time; it may be committed nevertheless");
-
-type WriteResult<T> = Result<Applied<T>, WriteError>;
 type Callback<T> = Box<dyn FnOnce(WriteResult<T>) + Send>;
 
 pub(crate) struct Writing<M: Machine> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_proto::{Index, NodeId};
 
-use super::{Engine, State};
+use super::Engine;
 use crate::disk::{GroupId, GroupList};
 use crate::driver::{AdminError, Read, SnapshotJob, Status};
 use crate::fatal::Fatal;
@@ -14,7 +14,6 @@ use crate::handshake::Identity;
 use crate::node::admin::runtime::Runtime;
 use crate::node::files::directory::Directory;
 use crate::node::files::log_queue::{LogQueue, LogWritten};
-use crate::node::files::waiting::Waiting;
 use crate::node::turn::effect::Effect;
 use crate::node::turn::event::PeerEvent;
 use crate::node::turn::group::GroupHandle;
@@ -108,10 +107,6 @@ impl Engine {
         })
     }
 
-    pub fn waiting_mut(&mut self) -> Option<&mut Waiting> {
-        if let State::Waiting(waiting) = &mut self.state { Some(waiting) } else { None }
-    }
-
     pub fn on_event(&mut self, now: Duration, event: HostEvent) {
         if now > self.now {
             self.advance(now);
@@ -133,10 +128,6 @@ impl Engine {
         self.advance(now);
         self.take_turn(runtime);
         self.failure.clone().map_or(Ok(()), Err)
-    }
-
-    pub fn next_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
     }
 
     pub fn load(&self) -> Load {

@@ -11,7 +11,8 @@ use crate::driver::{Relay, StoredSnapshot};
 use crate::health::ProblemKind;
 use crate::neighbours::Versions;
 use crate::node::files::log_queue::{LogTask, LogWritten};
-use crate::node::job::{Done, Outcome};
+use crate::node::job::{Done, JobOutcome};
+use crate::node::request::AnyRequest;
 use crate::node::turn::effect::Effect;
 use crate::node::turn::event::PeerEvent;
 use crate::node::turn::groups::{Groups, mark};
@@ -23,6 +24,19 @@ use crate::protocol::packet::Packet;
 const RETRIED_WITHIN: Duration = Duration::from_secs(60);
 
 impl Engine {
+    /// Notes the time of an input. Returns whether the node still takes inputs besides the results of jobs.
+    pub(super) fn begin_input(&mut self, now: Duration) -> bool {
+        self.advance(now);
+        self.jobs.is_idle = false;
+        self.failure.is_none()
+    }
+
+    pub fn handle_request(&mut self, now: Duration, AnyRequest { call, scope }: AnyRequest) {
+        if self.begin_input(now) {
+            self.calls.add(call, scope, self.now.saturating_add(self.settings.timeout));
+        }
+    }
+
     /// Counts the ticks that have passed. Call this before any other input. Otherwise, after the process or
     /// the machine was suspended, an old input could rely on an expired lease.
     pub(crate) fn advance(&mut self, now: Duration) {
@@ -210,17 +224,22 @@ impl Engine {
     pub(crate) fn on_done(&mut self, Done { group, outcome, .. }: Done) {
         let Some(storage) = self.state.storage() else { return };
         match outcome {
-            Outcome::Written(written) => self.on_written(written),
-            Outcome::Snapshot(made) => self.on_snapshot_made(group, made),
-            Outcome::Digest(hash) => self.groups.with(group, |group| group.current().digest_made(hash)),
-            Outcome::Verified(verifier, is_finished) => storage.on_verified(verifier, is_finished, self.now),
-            Outcome::Manifest(stored, set_aside, space) => {
+            JobOutcome::Written(written) => self.on_written(written),
+            JobOutcome::Snapshot(made) => self.on_snapshot_made(group, made),
+            JobOutcome::Digest(hash) => self.groups.with(group, |group| group.current().digest_made(hash)),
+            JobOutcome::Verified(verifier, is_finished) => {
+                storage.on_verified(verifier, is_finished, self.now)
+            }
+            JobOutcome::Manifest(stored, set_aside, space) => {
                 self.budget.on_measured(space);
                 storage.on_manifest_stored(stored, set_aside, self.now, &mut self.problems);
             }
-            Outcome::Failed(failure) => self.fail(failure),
+            JobOutcome::Failed(failure) => self.fail(failure),
             // `handle` takes the results of the jobs that only `poll` creates.
-            Outcome::Applied | Outcome::ChunkRead { .. } | Outcome::ChunkStored(_) | Outcome::Dropped => {}
+            JobOutcome::Applied
+            | JobOutcome::ChunkRead { .. }
+            | JobOutcome::ChunkStored(_)
+            | JobOutcome::Dropped => {}
         }
     }
 

@@ -11,8 +11,7 @@ use raft_proto::NodeId;
 use super::Engine;
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::node::job::Outcome;
-use crate::node::request::AnyRequest;
+use crate::node::job::JobOutcome;
 use crate::node::turn::effect::Effect;
 use crate::node::turn::event::PeerEvent;
 use crate::node::{Datagram, Done, Job, JobKind};
@@ -46,17 +45,10 @@ pub(super) struct Jobs {
     /// The time since which `poll` has had work.
     busy_since: Option<Duration>,
     /// Whether `poll` has nothing to do before the next turn.
-    is_idle: bool,
+    pub(super) is_idle: bool,
 }
 
 impl Engine {
-    /// Notes the time of an input. Returns whether the node still takes inputs besides the results of jobs.
-    fn begin_input(&mut self, now: Duration) -> bool {
-        self.advance(now);
-        self.jobs.is_idle = false;
-        self.failure.is_none()
-    }
-
     pub(crate) fn handle_done(&mut self, now: Duration, done: Done) {
         self.begin_input(now);
         if done.process == self.own.process {
@@ -67,12 +59,6 @@ impl Engine {
     pub(crate) fn handle_datagram(&mut self, now: Duration, datagram: Datagram) {
         if self.begin_input(now) {
             self.on_datagram(datagram);
-        }
-    }
-
-    pub fn handle_request(&mut self, now: Duration, AnyRequest { call, scope }: AnyRequest) {
-        if self.begin_input(now) {
-            self.calls.add(call, scope, self.now.saturating_add(self.settings.timeout));
         }
     }
 
@@ -141,7 +127,7 @@ impl Engine {
             let applier = group.machine.applier.clone();
             ready.push_back(Job::new(JobKind::Apply, *id, move |_| {
                 applier.run_next();
-                Outcome::Applied
+                JobOutcome::Applied
             }));
             false
         });
@@ -152,7 +138,7 @@ impl Engine {
             ready.insert(
                 place,
                 Job::new(JobKind::Log, GroupId::FIRST, move |_| {
-                    queue.write_next().map_or_else(Outcome::Failed, Outcome::Written)
+                    queue.write_next().map_or_else(JobOutcome::Failed, JobOutcome::Written)
                 }),
             );
             *is_writing = true;
@@ -191,15 +177,15 @@ impl Engine {
 
     fn finish(&mut self, done: Done) {
         self.jobs.outstanding -= 1;
-        self.jobs.is_writing &= !matches!(done.outcome, Outcome::Written(_));
+        self.jobs.is_writing &= !matches!(done.outcome, JobOutcome::Written(_));
         let Some(storage) = self.state.storage().filter(|_| self.failure.is_none()) else { return };
         let store = &storage.directory.snapshots;
         match done.outcome {
-            Outcome::ChunkRead { to, transfer, part } => {
+            JobOutcome::ChunkRead { to, transfer, part } => {
                 self.network.outgoing.on_read(to, transfer, part, self.now, store)
             }
-            Outcome::ChunkStored(stored) => self.network.incoming.on_stored(done.group, stored, store),
-            Outcome::Applied => {
+            JobOutcome::ChunkStored(stored) => self.network.incoming.on_stored(done.group, stored, store),
+            JobOutcome::Applied => {
                 self.calls.on_machine_free();
                 let Some(group) = self.groups.all.get_mut(&done.group) else { return };
                 group.applying_after = None;

@@ -89,6 +89,10 @@ impl Engine {
     pub(crate) fn waiting(&self) -> Option<&Waiting> {
         if let State::Waiting(waiting) = &self.state { Some(waiting) } else { None }
     }
+
+    pub fn waiting_mut(&mut self) -> Option<&mut Waiting> {
+        if let State::Waiting(waiting) = &mut self.state { Some(waiting) } else { None }
+    }
 }
 
 /// The insight of the simulation's checks.

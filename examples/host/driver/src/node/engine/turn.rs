@@ -18,6 +18,10 @@ use crate::node::turn::effect::Effect;
 use crate::node::turn::groups::{Groups, mark};
 
 impl Engine {
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
     /// Does the work that results from all inputs so far. Without a `runtime`, the node uses datagrams.
     pub(super) fn take_turn(&mut self, runtime: Option<&mut dyn Runtime>) {
         if self.failure.is_some() {

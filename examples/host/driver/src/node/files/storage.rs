@@ -14,7 +14,7 @@ use crate::disk::internal::directory::is_closing;
 use crate::disk::{AddressBook, Damage, DiskError, GroupId, LogWriter, Need, SetAside, Verifier};
 use crate::driver::{SyncTime, SyncTimes};
 use crate::health::ProblemKind;
-use crate::node::job::{Job, JobKind, Outcome};
+use crate::node::job::{Job, JobKind, JobOutcome};
 use crate::node::turn::effect::Effect;
 use crate::node::turn::problems::Problems;
 use crate::repair::{MAX_SET_ASIDE, Manifest};
@@ -143,7 +143,7 @@ impl Storage {
             let bytes = self.directory.settings.verify_rate.div_ceil(STEPS_PER_SECOND);
             effects.push_back(Effect::Run(Job::new(JobKind::Upkeep, GroupId::FIRST, move |_| {
                 let is_finished = verifier.verify(bytes);
-                Outcome::Verified(verifier, is_finished)
+                JobOutcome::Verified(verifier, is_finished)
             })));
         }
     }
@@ -199,7 +199,7 @@ impl Storage {
             let stays = marks.manifest() == manifest || reader.is_displaced();
             let stored = if stays { Ok(()) } else { marks.store(&manifest) };
             let space = marks.space(settings.hosted.machine_files.as_deref().unwrap_or_default());
-            Outcome::Manifest(stored, marks.set_aside(), space)
+            JobOutcome::Manifest(stored, marks.set_aside(), space)
         })
     }
 

@@ -7,7 +7,7 @@ use raft_proto::{AppendEntriesReply, Body, NodeId};
 use super::{Cluster, Timer, about, slot};
 use crate::disk::internal::simulated::{Fault, with_fault};
 use crate::node::files::log_queue::LogWritten;
-use crate::node::job::Outcome;
+use crate::node::job::JobOutcome;
 use crate::node::{Input, Job, JobKind};
 use crate::simulation::node::LogJob;
 use crate::simulation::outcome::{Check, Mark};
@@ -68,7 +68,7 @@ impl Cluster<'_> {
             }
             _ => {}
         }
-        if let Outcome::Written(written) = &mut done.outcome {
+        if let JobOutcome::Written(written) = &mut done.outcome {
             written.sync_time = written.sync_time.map(|_| Duration::from_micros(duration));
             self.check_written(id, written)?;
         }
@@ -106,17 +106,17 @@ impl Cluster<'_> {
         let fault = self.process(id).and_then(|process| process.fault);
         let done = with_fault(fault, || job.run());
         match &done.outcome {
-            Outcome::Digest(Ok(_)) => self.report.add(Mark::Digest),
-            Outcome::Digest(Err(error)) => return Err(format!("{at} can't write a digest: {error}")),
+            JobOutcome::Digest(Ok(_)) => self.report.add(Mark::Digest),
+            JobOutcome::Digest(Err(error)) => return Err(format!("{at} can't write a digest: {error}")),
             _ if fault.is_some() => {}
-            Outcome::Snapshot(Err(error)) => return Err(format!("{at} can't write a snapshot: {error}")),
-            Outcome::ChunkRead { part: Err(error), .. } if self.subject.profile().is_on_disk => {
+            JobOutcome::Snapshot(Err(error)) => return Err(format!("{at} can't write a snapshot: {error}")),
+            JobOutcome::ChunkRead { part: Err(error), .. } if self.subject.profile().is_on_disk => {
                 return Err(format!("{at} can't write a snapshot: {error}"));
             }
-            Outcome::ChunkStored(Err(error)) if !self.node(id).is_harmed => {
+            JobOutcome::ChunkStored(Err(error)) if !self.node(id).is_harmed => {
                 return Err(format!("{at} can't receive a snapshot: {error}"));
             }
-            Outcome::Manifest(Err(error), ..) => {
+            JobOutcome::Manifest(Err(error), ..) => {
                 return Err(format!("node {id} can't store its manifest: {error}"));
             }
             _ => {}

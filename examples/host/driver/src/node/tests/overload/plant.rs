@@ -7,7 +7,7 @@ use raft_proto::NodeId;
 
 use super::*;
 use crate::disk::internal::simulated::Guard;
-use crate::node::job::Outcome;
+use crate::node::job::JobOutcome;
 
 thread_local! {
     /// The calls of `check` and of `apply` on the present node, since its machine's last job.
@@ -213,7 +213,7 @@ impl Plant {
                 Action::Run(job) if job.kind() == JobKind::Apply => self.machines[node].1.push_back(job),
                 Action::Run(job) => {
                     let (mut done, mut time) = (job.run(), Duration::ZERO);
-                    if let Outcome::Written(written) = &mut done.outcome
+                    if let JobOutcome::Written(written) = &mut done.outcome
                         && written.sync_time.is_some()
                     {
                         let entries = written.batches.iter().flat_map(|batch| &batch.entries);

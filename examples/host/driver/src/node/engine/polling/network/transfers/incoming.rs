@@ -12,7 +12,7 @@ use super::{KEPT_TIMEOUTS, Output, descriptor};
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReceiver};
 use crate::disk::{GroupId, SnapshotStore};
 use crate::node::engine::polling::network::datagram::{Chunk, Content};
-use crate::node::job::{Job, JobKind, Outcome};
+use crate::node::job::{Job, JobKind, JobOutcome};
 use crate::node::settings::NodeSettings;
 use crate::node::turn::event::PeerEvent;
 use crate::protocol::packet::Packet;
@@ -64,7 +64,7 @@ impl Receiving {
             chunks.iter().try_for_each(|chunk| file.push(chunk))?;
             if file.received() < descriptor.size { Ok(Some(file)) } else { file.finish().map(|_| None) }
         };
-        Some(Output::Run(Job::new(JobKind::Transfer, group, |_| Outcome::ChunkStored(write()))))
+        Some(Output::Run(Job::new(JobKind::Transfer, group, |_| JobOutcome::ChunkStored(write()))))
     }
 }
 

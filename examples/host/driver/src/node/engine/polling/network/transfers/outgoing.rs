@@ -15,7 +15,7 @@ use crate::driver::SnapshotJob;
 use crate::node::admin::runtime::Transfers;
 use crate::node::engine::polling::network::datagram::{Chunk, Content};
 use crate::node::error::caught;
-use crate::node::job::{Job, JobKind, Outcome, SnapshotPart};
+use crate::node::job::{Job, JobKind, JobOutcome, SnapshotPart};
 use crate::node::settings::NodeSettings;
 use crate::node::turn::event::PeerEvent;
 
@@ -79,7 +79,7 @@ impl Sending {
             let bytes = file.next_chunk(len)?.unwrap_or_default();
             Ok(Box::new(SnapshotPart { file, snapshot, offset, bytes }))
         };
-        Output::Run(Job::new(JobKind::Transfer, self.group, move |_| Outcome::ChunkRead {
+        Output::Run(Job::new(JobKind::Transfer, self.group, move |_| JobOutcome::ChunkRead {
             to,
             transfer,
             part: read(),
