@@ -264,9 +264,8 @@ impl<M: Machine> Applier<M> {
             let outcome: Result<_, WriteError> = output.map(|output| Applied { term, index, output });
             if let Some(number) = number {
                 // A client that no longer waits was already told that the outcome is unknown.
-                let result = if answer.is_closed() { "client gone" } else { "applied" };
                 debug!(self.log, "write answered"; "write" => number, "index" => index.get(),
-                    "result" => result);
+                    "result" => if answer.is_closed() { "client gone" } else { "applied" });
             }
             answer.send(outcome);
         }

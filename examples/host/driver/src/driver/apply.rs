@@ -22,6 +22,9 @@ use crate::parts::raft_ext::RaftExt;
 use crate::parts::snapshots::Footprint;
 use crate::parts::snapshots::offers::OfferStep;
 
+/// The most commands for which a task gets room at once. A snapshot or a digest may end the task early.
+const RESERVED_COMMANDS: usize = 256;
+
 /// # The state machine and its snapshots
 impl<M, S: Storage> Driver<M, S> {
     /// Takes the applier's reports, and hands it the entries that may follow.
@@ -100,6 +103,9 @@ impl<M, S: Storage> Driver<M, S> {
                     Some((number, answer)) => Some((Some(number), answer)),
                     None => self.forwarding.keep_output(position, &bytes).map(|answer| (None, answer)),
                 };
+                if commands.is_empty() {
+                    commands.reserve(RESERVED_COMMANDS.min(self.delivery.committed().len() + 1));
+                }
                 commands.push(Command { position, bytes, caller });
             } else {
                 self.apply_own(&entry)?;

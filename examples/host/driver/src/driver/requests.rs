@@ -71,8 +71,8 @@ impl<M, S: Storage> Driver<M, S> {
         self.forwarding.join_node(memory);
     }
 
-    fn propose(&mut self, batch: Vec<AnyWrite>) {
-        match self.append(batch.iter().map(|write| write.command.clone()).collect()) {
+    fn propose(&mut self, mut batch: Vec<AnyWrite>) {
+        match self.append(batch.iter_mut().map(|write| std::mem::take(&mut write.command)).collect()) {
             Ok(LogPosition { term, mut index }) => {
                 for write in batch {
                     self.trace.appended(write.number, term, index);

@@ -232,6 +232,9 @@ impl Admission {
                     refuse(first.attempt, error);
                 } else {
                     sum = sum + amount(&first.attempt);
+                    if admitted.is_empty() && !self.meter.is_limiting() && !turns.is_limiting() {
+                        admitted.reserve(self.queued() + 1);
+                    }
                     admitted.push(first.attempt);
                 }
             };

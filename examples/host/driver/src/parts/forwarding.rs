@@ -247,6 +247,7 @@ impl Forwarding {
     }
 
     /// Returns where the output of a committed entry without a caller must go, if a reply may yet claim it.
+    #[inline]
     pub(crate) fn keep_output(&mut self, position: LogPosition, command: &Bytes) -> Option<Answer> {
         let earlier = self.unanswered.values().take_while(|batch| batch.after < position.index);
         let begun = earlier.filter(|batch| batch.writes.first().is_some_and(|it| it.command == *command));

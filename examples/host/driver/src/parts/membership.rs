@@ -185,6 +185,7 @@ impl Membership {
     }
 
     /// Handles an applied entry. `changed` is the result of a membership change.
+    #[inline]
     pub(crate) fn applied(
         &mut self,
         entry: LogPosition,

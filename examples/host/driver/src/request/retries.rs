@@ -79,7 +79,9 @@ impl WriteRetries {
     /// Lets `command` share the memory of its `prepared` form, which ends with a copy of it.
     #[doc(hidden)]
     pub fn share_memory(command: &mut Bytes, prepared: &Bytes) {
-        *command = prepared.slice(prepared.len() - command.len()..);
+        if prepared.len() > command.len() {
+            *command = prepared.slice(prepared.len() - command.len()..);
+        }
     }
 
     /// Returns whether the group would recognise or refuse a second copy of the prepared command.
