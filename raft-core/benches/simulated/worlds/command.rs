@@ -21,8 +21,8 @@ use crate::simulated::replica::Replica;
 const MAX_WORSE: f64 = 0.003;
 /// The share of worlds that may keep a trace. `BENCHMARKS.md` names the known kinds.
 const MAX_TRACES: f64 = 0.001;
-/// The ratio of a cost from which a world is far worse, and the share of such worlds. The known kinds come
-/// close to that ratio, so chance would decide if none were allowed.
+/// The ratio of a cost from which a world is far worse, and the share of such worlds. The known kinds can
+/// reach that ratio, so chance would decide if none were allowed.
 const MAX_RATIO: f64 = 10.0;
 const MAX_FAR_WORSE: f64 = 0.0001;
 

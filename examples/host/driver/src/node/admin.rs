@@ -7,7 +7,7 @@
 //!              └─► Departure ────────── MemberCall ──────► Serving ─► Leaving ─► an Errand for each group
 //! ```
 //!
-//! Only an upgrade passes a second `Errand` on the leader, because a caller of 0.1.3 leaves its retries there.
+//! Only an upgrade passes a second `Errand` on the leader, because 0.1.3 leaves its retries there.
 //!
 //! Each step follows from the present members, so a repeated request continues where the last one stopped.
 //! [`AdminRetries`] decides what the caller learns if it ends halfway.
