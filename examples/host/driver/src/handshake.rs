@@ -16,8 +16,7 @@ pub(crate) use first_start::FirstStart;
 pub use identity::Identity;
 pub use known::Known;
 pub use outage::{Outage, Refusals};
-pub(crate) use refusal::Code;
-pub use refusal::{Refusal, Rejection, VERSION};
+pub use refusal::{Code, Refusal, Rejection, VERSION};
 
 /// The maximum number of nodes that are connected without being members.
 pub const MAX_GUESTS: usize = 16;

@@ -95,7 +95,7 @@ pub mod internal {
 
     pub mod handshake {
         pub use crate::handshake::{
-            Finding, Identity, Known, MAX_GUESTS, Outage, Refusal, Refusals, Rejection, VERSION, hello,
+            Code, Finding, Identity, Known, MAX_GUESTS, Outage, Refusal, Refusals, Rejection, VERSION, hello,
         };
     }
 }
