@@ -149,7 +149,7 @@ impl<P: Parts> World<P> {
             Action::Fetched(at) => {
                 self.coverage.hit(Mark::Fetched);
                 self.coverage.hit_input(self.nodes[at].is_cold, InputMark::ColdLog);
-                // The guide asks for this always. Here, each short page would cost a requested snapshot.
+                // The guide requires this, because the node would drop a snapshot for each short page.
                 if self.nodes[at].raw.as_ref().is_some_and(|raw| raw.status().snapshot_wanted.is_some()) {
                     self.nodes[at].disk.load_whole_ranges();
                 }
