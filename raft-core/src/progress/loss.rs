@@ -7,8 +7,8 @@
 //! - **An overtaken append is lost.** If the link has reordered messages lately, it must be overtaken by
 //!   enough others, or for two ticks.
 //! - **If no missing append arrives for a timeout, the largest is overdue.** Its retransmission overtakes
-//!   those that are lost. The timeout grows with its size up to a limit, and doubles each time. A much smaller
-//!   append that passes the first missing one doesn't restart it.
+//!   those that are lost. The timeout grows with its size up to a limit, and doubles each time. A much
+//!   smaller append that passes the first missing one doesn't restart it.
 
 use raft_proto::Index;
 

@@ -124,8 +124,8 @@ fn a_failure_is_reduced_to_a_short_schedule() {
 
 /// These runs are too rare for a short search: a candidate with outdated members, a reply that the leader
 /// refuses before a transfer, a founder that crashes before it rewrites its entries, a peer that loses its
-/// log or is added again while it waits for a snapshot, a new cluster that loses a disk while it shrinks, and
-/// pre-votes that are counted at a tick.
+/// log or is added again while it waits for a snapshot, a new cluster that loses a disk while it shrinks,
+/// pre-votes that are counted at a tick, a requested snapshot on a cold log, and new limits on a busy node.
 #[test]
 fn rare_runs_violate_no_invariant() {
     for seed in [
