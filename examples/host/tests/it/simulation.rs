@@ -142,6 +142,16 @@ fn short_reads_and_writes_of_snapshots_are_found_in_a_small_state() {
 }
 
 #[test]
+fn a_value_that_snapshots_rarely_meet_is_found_within_a_few_runs() {
+    // These plans have no actions, so the cluster itself commits only a few commands.
+    BUG.set(Some(Bug::RareValue));
+    let run = |seed| replay(&hex([seed; 8]), |_| Ok(Chain::default()), number, |chain| chain.hash);
+    let failure = (1..=10).find_map(|seed| run(seed).err());
+    BUG.set(None);
+    assert!(failure.unwrap().reason.contains("with each value exactly"));
+}
+
+#[test]
 fn a_check_that_reads_the_state_is_named() {
     find("`check` must depend only on the command", |seed| chain(seed, Some(Bug::StatefulCheck)));
 }

@@ -77,6 +77,8 @@ pub(super) enum Bug {
     /// Snapshots use `read` in place of `read_exact`, or `write` in place of `write_all`.
     ShortRead,
     ShortWrite,
+    /// Snapshots lose one state in 200.
+    RareValue,
     /// `check` reads the state.
     StatefulCheck,
 }
@@ -119,7 +121,7 @@ impl StateMachine for Chain {
     }
 
     fn snapshot(&mut self) -> WriteSnapshot {
-        write_number(self.hash)
+        write_number(if has(Bug::RareValue) && self.hash.is_multiple_of(200) { 0 } else { self.hash })
     }
 
     fn digest(&mut self) -> Option<WriteSnapshot> {
