@@ -60,18 +60,27 @@ type Job = Box<dyn FnOnce() + Send>;
 pub(crate) struct Trials {
     directory: PathBuf,
     /// The thread that talks to the child; tokio's pool would grow by several stacks under load. Trials wait
-    /// for this lock, which gives `pause` a chance between two of them.
+    /// for this lock, so only one of them competes with the state machine in `pause`.
     thread: tokio::sync::Mutex<Option<mpsc::Sender<Job>>>,
     process: Mutex<Option<Process>>,
+    /// Held while waiting for `process`. A mutex isn't fair, so on a busy machine one trial after the other
+    /// would otherwise overtake the state machine, and the node would fall behind.
+    next_in_line: Mutex<()>,
 }
 
 impl Trials {
     pub(crate) fn new(directory: &Path) -> Arc<Trials> {
-        Arc::new(Trials { directory: directory.to_owned(), thread: None.into(), process: None.into() })
+        Arc::new(Trials {
+            directory: directory.to_owned(),
+            thread: None.into(),
+            process: None.into(),
+            next_in_line: Mutex::new(()),
+        })
     }
 
     /// Waits for the current trial and holds back the next, because SQLite allows only one writer.
     pub(crate) fn pause(&self) -> MutexGuard<'_, Option<Process>> {
+        let _waiting = self.next_in_line.lock();
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -116,5 +125,33 @@ impl Trials {
         };
         let reason = format!("the write failed its trial run ({response}): {advice}");
         Err(io::Error::new(io::ErrorKind::QuotaExceeded, reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+
+    #[test]
+    fn the_next_trial_does_not_overtake_a_waiting_batch() {
+        let (trials, (sender, order)) = (Trials::new(Path::new("unused")), mpsc::channel());
+        let take_turn = |name| {
+            let _paused = trials.pause();
+            sender.send(name).unwrap();
+        };
+        thread::scope(|scope| {
+            let first_trial = trials.pause();
+            scope.spawn(|| take_turn("batch"));
+            let began = Instant::now();
+            while trials.next_in_line.try_lock().is_ok() {
+                assert!(began.elapsed() < Duration::from_secs(60), "the batch has no place in the line");
+                thread::yield_now();
+            }
+            drop(first_trial);
+            take_turn("trial");
+        });
+        assert_eq!(Vec::from_iter(order.try_iter()), ["batch", "trial"]);
     }
 }
