@@ -272,8 +272,11 @@ impl Admission {
         if waited.is_zero() || naive::is_on() {
             return false;
         }
-        // The rival must have over twice as much time. So the last writes of a burst get their chance.
-        let has_rival = rival.is_some_and(|rival| rival.arrived - write.arrived > left);
+        // The rival must have over twice as much time. So the last writes of a burst get their chance. And it
+        // needs this place only if the backlog takes longer than a timeout, or waits for other groups.
+        let backlog = self.load().writes + 1 + self.queued();
+        let has_rival = rival.is_some_and(|rival| rival.arrived - write.arrived > left)
+            && (self.awaits_turn || !self.meter.finishes(backlog, waited + left));
         let is_late_by = |meter: &Meter| meter.sheds(waited, left) || (has_rival && meter.doubts(left));
         left.is_zero() || is_late_by(&self.meter) || (self.awaits_turn && is_late_by(&turns.meter))
     }

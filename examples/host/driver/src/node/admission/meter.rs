@@ -129,6 +129,11 @@ impl Meter {
         if self.latency <= target { fitting.saturating_add(1) } else { fitting.max(1) }
     }
 
+    /// Returns whether so many writes would finish within this time, at the recent rate.
+    pub(super) fn finishes(&self, writes: usize, within: Duration) -> bool {
+        self.rate.is_some_and(|(done, time)| writes as f64 <= done as f64 * within.div_duration_f64(time))
+    }
+
     /// Returns whether a write that begins with this time `left` may well be late.
     pub(super) fn doubts(&self, left: Duration) -> bool {
         // A longer latency may have been a stall. So may the base, if the stalled write was alone.

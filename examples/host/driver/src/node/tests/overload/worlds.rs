@@ -134,3 +134,22 @@ fn an_overload_ends_although_each_batch_takes_a_quarter_of_the_timeout() {
     let Bills { during, after, .. } = trial::run(&world, false);
     assert!(during.refused > 0 && after.refused + after.unknown == 0, "{during:?} {after:?}");
 }
+
+/// The burst needs most of the timeout. The writes that follow it can afford to wait.
+#[test]
+fn later_writes_do_not_displace_a_burst_that_fits_into_its_timeout() {
+    let world = World {
+        seed: 1,
+        voters: 1,
+        groups: 1,
+        costs: Costs { apply: [ms(10); 3], batch: ms(10), sync: ms(1), is_shared: true, ..Costs::default() },
+        command_bytes: 256 << 10,
+        clients: vec![0],
+        interval: ms(50),
+        timeout: ms(1_000),
+        disturbance: Disturbance::Burst(64),
+        length: ms(1_000),
+    };
+    let Bills { during, .. } = trial::run(&world, false);
+    assert!(during.succeeded > 64 && during.refused + during.unknown == 0, "{during:?}");
+}
