@@ -18,7 +18,8 @@ pub(crate) struct Pipeline {
     pub(crate) term: Term,
     leader: Option<NodeId>,
     leads: bool,
-    pub(crate) voters: usize,
+    /// The number of voters and learners, each of which may have clients.
+    pub(crate) members: usize,
     /// The id of the last request to the leader, and the id up to which all writes have its reply.
     pub(crate) sent: u64,
     pub(crate) answered: u64,
@@ -67,12 +68,13 @@ impl<M, S: Storage> Driver<M, S> {
     pub(crate) fn pipeline(&self) -> Pipeline {
         let (answered, sent) = self.forwarding.progress();
         let report = self.raft.other_leader().and_then(|leader| self.peers.report(leader));
+        let members = self.roster.conf_state();
         let lacks_room = self.raft.leader().is_some() && self.disk.room().is_used_up;
         Pipeline {
             term: self.raft.term(),
             leader: self.raft.leader(),
             leads: self.raft.leads(),
-            voters: self.roster.conf_state().voters.len(),
+            members: members.voters.len() + members.learners.len(),
             sent,
             answered,
             last_own: self.delivery.last_own().index,

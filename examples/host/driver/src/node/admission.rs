@@ -14,9 +14,9 @@
 //! - or the commands before it will take long, at the machine's recent cost. This also sees a burst at once.
 //!
 //! None of these holds back a write while nothing is in flight and the log is applied. So each estimate is
-//! corrected. A write is refused once its time has run out, or if a later write has a better use for its
-//! place. That shows more than a burst, so further writes then
-//! [wait only a part of their time](meter::Meter::sheds), until the overload ends.
+//! corrected. No estimate refuses a write: the first refusal is of a write whose time has run out. That shows
+//! more than a burst, so further writes then [wait only a part of their time](meter::Meter::sheds), until the
+//! overload ends.
 
 mod flights;
 mod meter;
@@ -214,8 +214,7 @@ impl Admission {
             obstacle = loop {
                 let Some(first) = self.queues[queue].pop_front() else { break None };
                 let obstacle = self.obstacle(&first.attempt, sum, pipeline, turns, now);
-                let rival = self.queues[queue].back().filter(|_| obstacle.is_none());
-                let error = if self.is_late(&first, rival, turns, now) {
+                let error = if self.is_late(&first, turns, now) {
                     self.on_late(first.arrived, turns, now);
                     Some(WriteError::Overloaded)
                 } else if first.arrived < now && first.attempt.write.answer.is_closed() {
@@ -249,7 +248,7 @@ impl Admission {
 
         turns.on_admitted(now);
         // However much the nodes hold back, each may have one write in the log.
-        let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.voters;
+        let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.members;
         self.admitted = Flight {
             amount: sum,
             in_group: self.meter.start(is_alone, now),
@@ -264,21 +263,16 @@ impl Admission {
         Some(Admitted::Check(unchecked))
     }
 
-    /// Returns whether a write has waited too long. A `rival` is the newest write that could begin in its
-    /// place right now.
-    fn is_late(&self, write: &Queued, rival: Option<&Queued>, turns: &Turns, now: Duration) -> bool {
+    /// Returns whether a write has waited too long.
+    fn is_late(&self, write: &Queued, turns: &Turns, now: Duration) -> bool {
         let waited = now - write.arrived;
         let left = write.attempt.deadline.saturating_sub(now);
         if waited.is_zero() || naive::is_on() {
             return false;
         }
-        // The rival must have over twice as much time. So the last writes of a burst get their chance. And it
-        // needs this place only if the backlog takes longer than a timeout, or waits for other groups.
-        let backlog = self.load().writes + 1 + self.queued();
-        let has_rival = rival.is_some_and(|rival| rival.arrived - write.arrived > left)
-            && (self.awaits_turn || !self.meter.finishes(backlog, waited + left));
-        let is_late_by = |meter: &Meter| meter.sheds(waited, left) || (has_rival && meter.doubts(left));
-        left.is_zero() || is_late_by(&self.meter) || (self.awaits_turn && is_late_by(&turns.meter))
+        left.is_zero()
+            || self.meter.sheds(waited, left)
+            || (self.awaits_turn && turns.meter.sheds(waited, left))
     }
 
     fn on_late(&mut self, arrived: Duration, turns: &mut Turns, now: Duration) {
@@ -319,9 +313,14 @@ impl Admission {
         let base = self.base(turns).max(pipeline.cost_of(1));
         let ahead = load.writes.max(pipeline.unapplied() + admitted.writes);
         // Each node may fill its share of the backlog, or the leader, which sees room first, would take all.
-        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.voters)) <= max_time(base);
+        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.members)) <= max_time(base);
         let is_in_time = ahead == 0 || pipeline.cost_of(ahead + 1) <= self.meter.allowance(left);
-        let fits = has_share && is_in_time && load.writes < self.meter.limit(left, base, now);
+        // The rate counts only this node's writes. So a small part of the backlog would stay small, and the
+        // newer writes of other nodes would overtake those that wait here.
+        let is_below_share = (load.writes + 1) * pipeline.members <= pipeline.unapplied();
+        let has_room = load.writes < self.meter.limit(left, base, now)
+            || (is_below_share && self.meter.grants_share(left, base, now));
+        let fits = has_share && is_in_time && has_room;
         if fits || (is_urgent && load.writes == 0) { None } else { Some(Obstacle::Group) }
     }
 

@@ -108,11 +108,16 @@ impl Meter {
         if self.overload.is_some() { left / 2 } else { left }
     }
 
+    /// Returns the time of the last write, or the time without progress if that is longer.
+    fn delay(&self, now: Duration) -> Duration {
+        self.latency.max(now - self.moved_at)
+    }
+
     /// Returns the number of writes in flight at which a write with this time `left` must wait. It is above
     /// zero.
     pub(super) fn limit(&self, left: Duration, base: Duration, now: Duration) -> usize {
         let silence = now - self.moved_at;
-        if !self.is_limiting() && self.latency.max(silence) <= 2 * base + JITTER {
+        if !self.is_limiting() && self.delay(now) <= 2 * base + JITTER {
             return usize::MAX;
         }
         // A write may just miss a batch at `apply`, and at each of two checks. Fewer writes in flight
@@ -129,15 +134,10 @@ impl Meter {
         if self.latency <= target { fitting.saturating_add(1) } else { fitting.max(1) }
     }
 
-    /// Returns whether so many writes would finish within this time, at the recent rate.
-    pub(super) fn finishes(&self, writes: usize, within: Duration) -> bool {
-        self.rate.is_some_and(|(done, time)| writes as f64 <= done as f64 * within.div_duration_f64(time))
-    }
-
-    /// Returns whether a write that begins with this time `left` may well be late.
-    pub(super) fn doubts(&self, left: Duration) -> bool {
-        // A longer latency may have been a stall. So may the base, if the stalled write was alone.
-        left < self.latency.min(MAX_DELAY) * 3 / 2
+    /// Returns whether a write with this time `left` may exceed the limit to fill its node's share of the
+    /// backlog. Under overload, or on a node that lags, that would only cause unknown outcomes.
+    pub(super) fn grants_share(&self, left: Duration, base: Duration, now: Duration) -> bool {
+        self.overload.is_none() && self.delay(now) <= left.min(2 * max_time(base))
     }
 
     /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than

@@ -24,7 +24,11 @@ struct Tally {
     in_time: [usize; 3],
     succeeded: usize,
     refused: usize,
+    /// The time for which the first refused write has waited.
+    first_wait: Option<Duration>,
     unknown: usize,
+    /// The times at which the first and the last write with an unknown outcome began.
+    unknown_between: Option<(Duration, Duration)>,
     /// The longest times, on each node.
     read: [Duration; 3],
     urgent: [Duration; 3],
@@ -82,8 +86,15 @@ fn offer(plant: &mut Plant, (writes, steps): (usize, u32), bytes: usize, nodes: 
                     tally.succeeded += 1;
                     tally.in_time[node] += usize::from(plant.now <= end);
                 }
-                Ended::Write(Err(WriteError::Overloaded)) => tally.refused += 1,
-                Ended::Write(Err(WriteError::Unknown(_))) => tally.unknown += 1,
+                Ended::Write(Err(WriteError::Overloaded)) => {
+                    tally.refused += 1;
+                    tally.first_wait.get_or_insert(plant.now - began);
+                }
+                Ended::Write(Err(WriteError::Unknown(_))) => {
+                    tally.unknown += 1;
+                    let (first, last) = tally.unknown_between.unwrap_or((began, began));
+                    tally.unknown_between = Some((first.min(began), last.max(began)));
+                }
                 Ended::Write(Err(other)) => panic!("{other}"),
                 Ended::Probe(field, is_ok) => {
                     let longest = &mut field(&mut tally)[node];
@@ -109,7 +120,10 @@ fn holds_up(costs: Costs, capacity: usize, bytes: usize) {
         println!("{tenths} tenths of {possible}: {tally:?}");
         assert!(tally.in_time.iter().sum::<usize>() * 100 >= possible * 85);
         assert!(nodes.iter().all(|node| tally.in_time[*node] * 20 > possible));
-        assert!(tally.refused > 0 && tally.unknown * 100 < possible);
+        assert!(tally.first_wait >= Some(plant.timeouts[0]), "only a timeout shows an overload");
+        // Until then, the node admits writes in doubt. That may cost a second's work, once.
+        let (first, last) = tally.unknown_between.unwrap_or_default();
+        assert!(tally.unknown < 10 * capacity && last - first <= ms(1_500));
         assert!(tally.read.iter().all(|time| *time <= ms(2_000)) && tally.recovery <= ms(9_000));
         assert!(tally.urgent.iter().chain(&tally.other_group).all(|time| *time <= ms(4_000)));
         plant.run(ms(1_000));

@@ -107,8 +107,21 @@ fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
         }
         meter.advance(true, now);
         for left in [Duration::ZERO, TIMEOUT, Duration::MAX] {
-            assert!(meter.limit(left, meter.base(), now) > 0 && !meter.doubts(left));
+            assert!(meter.limit(left, meter.base(), now) > 0);
         }
+    });
+}
+
+#[test]
+fn a_share_is_granted_only_to_a_node_that_keeps_up_and_is_not_overloaded() {
+    for_any(|mut it, rng| {
+        let base = it.meter.base();
+        it.offer(rng.f64(), TIMEOUT);
+        assert!(it.meter.grants_share(TIMEOUT, base, it.now));
+        assert!(!it.meter.grants_share(TIMEOUT, base, it.now + TIMEOUT / 2 + max_time(base)));
+        assert!(!it.meter.grants_share(base, base, it.now + 2 * base));
+        it.meter.on_refused(TIMEOUT, it.now);
+        assert!(!it.meter.grants_share(TIMEOUT, base, it.now));
     });
 }
 
@@ -122,13 +135,4 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
     meter.advance(true, TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
-}
-
-#[test]
-fn a_stall_casts_no_doubt_on_the_writes_that_have_waited_behind_it() {
-    for is_alone in [false, true] {
-        let mut meter = Meter::default();
-        meter.on_finished(1, meter.start(is_alone, Duration::ZERO), TIMEOUT * 9 / 10);
-        assert!(!meter.doubts(TIMEOUT / 10));
-    }
 }

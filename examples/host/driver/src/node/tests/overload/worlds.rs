@@ -153,3 +153,39 @@ fn later_writes_do_not_displace_a_burst_that_fits_into_its_timeout() {
     let Bills { during, .. } = trial::run(&world, false);
     assert!(during.succeeded > 64 && during.refused + during.unknown == 0, "{during:?}");
 }
+
+/// Returns three nodes that run at half of their capacity, with clients on the first.
+fn half_loaded(timeout: Duration, disturbance: Disturbance, length: Duration) -> World {
+    let (apply, batch, sync, delay) = ([ms(10); 3], ms(10), ms(1), ms(5));
+    World {
+        seed: 1,
+        voters: 3,
+        groups: 1,
+        costs: Costs { apply, batch, sync, delay, is_shared: true, ..Costs::default() },
+        command_bytes: 10,
+        clients: vec![0],
+        interval: ms(20),
+        timeout,
+        disturbance,
+        length,
+    }
+}
+
+#[test]
+fn the_writes_behind_a_stall_are_not_refused_while_they_have_time() {
+    let mut world = half_loaded(ms(1_000), Disturbance::SlowCommand(ms(716)), ms(716));
+    (world.costs.sync, world.costs.delay) = (ms(50), ms(37));
+    let Bills { during, .. } = trial::run(&world, false);
+    assert!(during.longest_pause > ms(700) && during.refused + during.unknown == 0, "{during:?}");
+}
+
+/// If one node got most of the capacity, its later writes would overtake the burst on the other nodes.
+#[test]
+fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
+    let mut world = half_loaded(ms(13_000), Disturbance::Burst(1_000), ms(1_000));
+    (world.clients, world.costs.spread) = (vec![0, 1, 2], 0.5);
+    for seed in cases::among([1, 2, 3]) {
+        let Bills { during, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        assert!(during.succeeded > 1_000 && during.refused + during.unknown == 0, "{seed}: {during:?}");
+    }
+}
