@@ -151,6 +151,43 @@ mod tests {
         turns
     }
 
+    /// Each group always has writes to admit. They finish in a random order, one in each step.
+    #[test]
+    fn groups_that_always_want_room_get_equally_many_turns_within_the_limit() {
+        for seed in 0..cases::of(60) {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let (mut turns, mut now) = (measured(), Duration::from_millis(1));
+            let (groups, step) = (rng.u64(4..40), Duration::from_millis(rng.u64(1..50)));
+            let (mut flying, mut counts) = (Vec::new(), vec![0; groups as usize]);
+            // Other groups keep the node busy, so its limit always applies.
+            for _ in 0..MIN_BUSY_GROUPS {
+                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
+            }
+            (0..groups).for_each(|group| turns.join(GroupId(group)));
+            turns.on_changed();
+            for _ in 0..300 {
+                while let Some(group) = turns.take_due() {
+                    let other = GroupId((group.0 + rng.u64(1..groups)) % groups);
+                    assert_eq!(turns.room(other, Duration::MAX, now), 0, "{seed}");
+                    let writes = turns.room(group, Duration::MAX, now);
+                    if writes > 0 {
+                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes });
+                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, turns.meter.base(), now));
+                        flying.extend(std::iter::repeat_n(turns.meter.start(false, now), writes));
+                        counts[group.0 as usize] += 1;
+                        turns.end_turn(true);
+                    }
+                }
+                assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
+                now += step;
+                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), now);
+                turns.on_load(GroupLoad { is_busy: false, writes: 1 }, GroupLoad::default());
+                turns.advance(now);
+            }
+            assert!(counts.iter().all(|count| (counts[0] - 1..=counts[0]).contains(count)), "{counts:?}");
+        }
+    }
+
     #[test]
     fn groups_that_are_stuck_leave_the_room_to_the_others() {
         let (mut turns, now) = (measured(), Duration::from_secs(60));
