@@ -14,9 +14,9 @@
 //! - or the commands before it will take long, at the machine's recent cost. This also sees a burst at once.
 //!
 //! None of these holds back a write while nothing is in flight and the log is applied. So each estimate is
-//! corrected. No estimate refuses a write: the first refusal is of a write whose time has run out. That shows
-//! more than a burst, so further writes then [wait only a part of their time](meter::Meter::sheds), until the
-//! overload ends.
+//! corrected. No estimate refuses a write. But a write that has waited until its time ran out shows more than
+//! a burst. Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload
+//! ends.
 
 mod flights;
 mod meter;
@@ -169,6 +169,11 @@ impl Admission {
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
             self.meter.on_finished(flight.amount.writes, flight.in_group, end);
             turns.meter.on_finished(flight.amount.writes, flight.in_node, end);
+            // A slight overload can make all writes late for a long time, before one times out in the queue.
+            let waited = flight.in_group.at - flight.arrived;
+            if flight.deadline < end && waited > end.saturating_sub(flight.in_group.at) {
+                self.on_timeout(waited, turns, now);
+            }
         }
         self.update_load(turns, now);
         self.meter.advance(!self.part.is_busy, now);
@@ -210,12 +215,14 @@ impl Admission {
         let mut admitted = Vec::new();
         let mut sum = Amount::ZERO;
         let mut obstacle = None;
+        let (mut arrived, mut deadline) = (now, now);
         for queue in 0..self.queues.len() {
             obstacle = loop {
                 let Some(first) = self.queues[queue].pop_front() else { break None };
                 let obstacle = self.obstacle(&first.attempt, sum, pipeline, turns, now);
                 let error = if self.is_late(&first, turns, now) {
-                    self.on_late(first.arrived, turns, now);
+                    turns.on_refused(first.arrived, now);
+                    self.on_timeout(now - first.arrived, turns, now);
                     Some(WriteError::Overloaded)
                 } else if first.arrived < now && first.attempt.write.answer.is_closed() {
                     Some(WriteError::Overloaded)
@@ -231,6 +238,7 @@ impl Admission {
                     refuse(first.attempt, error);
                 } else {
                     sum = sum + amount(&first.attempt);
+                    (arrived, deadline) = (first.arrived, first.attempt.deadline);
                     if admitted.is_empty() && !self.meter.is_limiting() && !turns.is_limiting() {
                         admitted.reserve(self.queued() + 1);
                     }
@@ -251,6 +259,8 @@ impl Admission {
         let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.members;
         self.admitted = Flight {
             amount: sum,
+            arrived,
+            deadline,
             in_group: self.meter.start(is_alone, now),
             in_node: turns.meter.start(is_alone, now),
         };
@@ -275,11 +285,11 @@ impl Admission {
             || (self.awaits_turn && turns.meter.sheds(waited, left))
     }
 
-    fn on_late(&mut self, arrived: Duration, turns: &mut Turns, now: Duration) {
-        turns.on_refused(arrived, now);
-        self.meter.on_refused(now - arrived, now);
+    /// Begins or prolongs an overload, in which a write has `waited` this long in vain.
+    fn on_timeout(&mut self, waited: Duration, turns: &mut Turns, now: Duration) {
+        self.meter.on_refused(waited, now);
         if self.awaits_turn {
-            turns.meter.on_refused(now - arrived, now);
+            turns.meter.on_refused(waited, now);
         }
     }
 

@@ -49,6 +49,9 @@ impl Sub for Amount {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flight {
     pub(super) amount: Amount,
+    /// The times at which the last of them has entered the queue, and times out.
+    pub(super) arrived: Duration,
+    pub(super) deadline: Duration,
     /// Their start by the group's meter, and by the node's.
     pub(super) in_group: Checkpoint,
     pub(super) in_node: Checkpoint,

@@ -96,7 +96,7 @@ impl Meter {
         self.base = if start.is_alone { self.latency } else { self.base.min(self.latency) };
     }
 
-    /// Notes that a write was refused after this wait.
+    /// Notes that a write has waited this long in vain: it was refused, or has finished too late.
     pub(super) fn on_refused(&mut self, waited: Duration, now: Duration) {
         let futile_wait = self.overload.map_or(waited, |it| it.futile_wait.max(waited));
         self.overload = Some(Overload { futile_wait, refused_at: now });
@@ -135,9 +135,11 @@ impl Meter {
     }
 
     /// Returns whether a write with this time `left` may exceed the limit to fill its node's share of the
-    /// backlog. Under overload, or on a node that lags, that would only cause unknown outcomes.
+    /// backlog. On a node that lags, or with little time under overload, that would only cause
+    /// unknown outcomes.
     pub(super) fn grants_share(&self, left: Duration, base: Duration, now: Duration) -> bool {
-        self.overload.is_none() && self.delay(now) <= left.min(2 * max_time(base))
+        let longest = 2 * max_time(base);
+        self.delay(now) <= longest.min(left) && (self.overload.is_none() || longest <= left)
     }
 
     /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than

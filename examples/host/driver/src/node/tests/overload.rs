@@ -120,7 +120,7 @@ fn holds_up(costs: Costs, capacity: usize, bytes: usize) {
         println!("{tenths} tenths of {possible}: {tally:?}");
         assert!(tally.in_time.iter().sum::<usize>() * 100 >= possible * 85);
         assert!(nodes.iter().all(|node| tally.in_time[*node] * 20 > possible));
-        assert!(tally.first_wait >= Some(plant.timeouts[0]), "only a timeout shows an overload");
+        assert!(tally.first_wait >= Some(plant.timeouts[0] * 9 / 10), "only a timeout shows an overload");
         // Until then, the node admits writes in doubt. That may cost a second's work, once.
         let (first, last) = tally.unknown_between.unwrap_or_default();
         assert!(tally.unknown < 10 * capacity && last - first <= ms(1_500));
@@ -158,6 +158,23 @@ fn a_slow_disk_keeps_its_rate() {
 #[test]
 fn a_slow_link_keeps_its_rate() {
     holds_up(Costs { delay: ms(20), link_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
+}
+
+/// The queue grows so slowly that its writes are late for many seconds before one times out in it.
+#[test]
+fn a_slight_overload_costs_few_unknown_outcomes() {
+    let mut plant = Plant::new(Costs { delay: ms(20), link_byte: ms(1) / 50, ..Costs::default() });
+    plant.timeouts = vec![ms(3_000)];
+    let tally = offer(&mut plant, (5, 800), 1_000, &[1]);
+    println!("{tally:?}");
+    assert!(tally.refused > 0 && tally.unknown < 25, "{tally:?}");
+}
+
+#[test]
+fn busy_nodes_share_the_capacity() {
+    let costs = Costs { apply: [ms(50); 3], spread: 0.5, delay: ms(1) / 2, sync: ms(1), ..Costs::default() };
+    let tally = offer(&mut Plant::new(costs), (8, 600), 8, &[0, 1, 2]);
+    assert!(tally.in_time.iter().all(|count| *count > 240), "a fifth of 1,200 for each: {tally:?}");
 }
 
 #[test]

@@ -113,15 +113,17 @@ fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
 }
 
 #[test]
-fn a_share_is_granted_only_to_a_node_that_keeps_up_and_is_not_overloaded() {
+fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
     for_any(|mut it, rng| {
         let base = it.meter.base();
         it.offer(rng.f64(), TIMEOUT);
         assert!(it.meter.grants_share(TIMEOUT, base, it.now));
         assert!(!it.meter.grants_share(TIMEOUT, base, it.now + TIMEOUT / 2 + max_time(base)));
         assert!(!it.meter.grants_share(base, base, it.now + 2 * base));
+        assert!(it.meter.grants_share(max_time(base), base, it.now));
         it.meter.on_refused(TIMEOUT, it.now);
-        assert!(!it.meter.grants_share(TIMEOUT, base, it.now));
+        assert!(it.meter.grants_share(TIMEOUT, base, it.now));
+        assert!(!it.meter.grants_share(max_time(base), base, it.now));
     });
 }
 
