@@ -27,6 +27,8 @@ pub(crate) struct Pipeline {
     pub(crate) last_own: Index,
     last: Index,
     pub(crate) applied: Index,
+    /// The forwarded commands that wait on the leader before its log. A follower has them from a report.
+    waiting: usize,
     /// The machine's average time for a command.
     cost: Duration,
     /// The time of its last batch.
@@ -45,6 +47,12 @@ impl Pipeline {
     /// Returns the number of entries in this node's log that aren't applied.
     pub(crate) fn unapplied(&self) -> usize {
         self.last.since(self.applied) as usize
+    }
+
+    /// Returns whether commands pile up, here or on the leader. However much the nodes hold back, each may
+    /// have one write in flight, which is no backlog.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.unapplied().saturating_add(self.waiting) >= self.members
     }
 
     /// Returns the machine's time for this many commands.
@@ -80,6 +88,7 @@ impl<M, S: Storage> Driver<M, S> {
             last_own: self.delivery.last_own().index,
             last: self.raft.inspect().last_index(),
             applied: self.delivery.applied(),
+            waiting: report.map_or(self.screening.commands(), |report| report.waiting),
             cost: self.machine.cost(),
             last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),

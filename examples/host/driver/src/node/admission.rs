@@ -167,8 +167,11 @@ impl Admission {
         // Waking up for each batch would cost a thread switch. When in doubt, one batch was enough.
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
-            self.meter.on_finished(flight.amount.writes, flight.in_group, end);
-            turns.meter.on_finished(flight.amount.writes, flight.in_node, end);
+            // A flood that began with the write has delayed it too. A base that includes a backlog would
+            // allow for a longer backlog, and so on.
+            let was_alone = flight.began_alone && !pipeline.has_backlog();
+            self.meter.on_finished(flight.amount.writes, flight.in_group, was_alone, end);
+            turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
             if flight.deadline < end && waited > end.saturating_sub(flight.in_group.at) {
@@ -255,14 +258,13 @@ impl Admission {
         }
 
         turns.on_admitted(now);
-        // However much the nodes hold back, each may have one write in the log.
-        let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.members;
         self.admitted = Flight {
             amount: sum,
             arrived,
             deadline,
-            in_group: self.meter.start(is_alone, now),
-            in_node: turns.meter.start(is_alone, now),
+            began_alone: turns.is_idle() && sum.writes == 1 && !pipeline.has_backlog(),
+            in_group: self.meter.start(now),
+            in_node: turns.meter.start(now),
         };
         let unchecked = Vec::from_iter(admitted.iter().filter_map(|it| it.unchecked.clone()));
         if unchecked.is_empty() {
@@ -287,9 +289,9 @@ impl Admission {
 
     /// Begins or prolongs an overload, in which a write has `waited` this long in vain.
     fn on_timeout(&mut self, waited: Duration, turns: &mut Turns, now: Duration) {
-        self.meter.on_refused(waited, now);
+        self.meter.on_timeout(waited, now);
         if self.awaits_turn {
-            turns.meter.on_refused(waited, now);
+            turns.meter.on_timeout(waited, now);
         }
     }
 

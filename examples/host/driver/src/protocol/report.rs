@@ -64,9 +64,12 @@ pub struct Report {
     /// The state machine's average time for a command, once it has measured one.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) command_cost: Option<Duration>,
-    /// From a leader: whether the followers must hold their writes, because its machine or its log is behind.
+    /// From a leader: whether the followers must hold their writes, because its log has no room.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) needs_pause: bool,
+    /// From a leader: the forwarded commands that wait before its log.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) waiting: usize,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.

@@ -52,6 +52,8 @@ pub(super) struct Flight {
     /// The times at which the last of them has entered the queue, and times out.
     pub(super) arrived: Duration,
     pub(super) deadline: Duration,
+    /// Whether it is a single write that had no backlog before it.
+    pub(super) began_alone: bool,
     /// Their start by the group's meter, and by the node's.
     pub(super) in_group: Checkpoint,
     pub(super) in_node: Checkpoint,

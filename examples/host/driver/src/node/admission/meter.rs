@@ -21,8 +21,6 @@ pub(super) struct Checkpoint {
     pub(super) at: Duration,
     finished: u64,
     moved_at: Duration,
-    /// Whether it is a single write that had no backlog before it.
-    is_alone: bool,
 }
 
 /// Measures the writes of one group, or of the whole node.
@@ -83,21 +81,22 @@ impl Meter {
         }
     }
 
-    pub(super) fn start(&self, is_alone: bool, now: Duration) -> Checkpoint {
-        Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at, is_alone }
+    pub(super) fn start(&self, now: Duration) -> Checkpoint {
+        Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at }
     }
 
-    /// Notes that writes were applied at the time `end`, which may have passed.
-    pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, end: Duration) {
+    /// Notes that writes were applied at the time `end`, which may have passed. `was_alone` says that it was a
+    /// single write, which has met no backlog.
+    pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, was_alone: bool, end: Duration) {
         self.finished += writes as u64;
         self.moved_at = self.moved_at.max(end);
         self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));
         self.latency = end.saturating_sub(start.at);
-        self.base = if start.is_alone { self.latency } else { self.base.min(self.latency) };
+        self.base = if was_alone { self.latency } else { self.base.min(self.latency) };
     }
 
     /// Notes that a write has waited this long in vain: it was refused, or has finished too late.
-    pub(super) fn on_refused(&mut self, waited: Duration, now: Duration) {
+    pub(super) fn on_timeout(&mut self, waited: Duration, now: Duration) {
         let futile_wait = self.overload.map_or(waited, |it| it.futile_wait.max(waited));
         self.overload = Some(Overload { futile_wait, refused_at: now });
     }

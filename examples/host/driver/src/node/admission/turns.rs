@@ -147,7 +147,7 @@ mod tests {
     /// Returns the turns of a node on which a write has taken a millisecond.
     fn measured() -> Turns {
         let mut turns = Turns::new();
-        turns.meter.on_finished(1, turns.meter.start(true, Duration::ZERO), Duration::from_millis(1));
+        turns.meter.on_finished(1, turns.meter.start(Duration::ZERO), true, Duration::from_millis(1));
         turns
     }
 
@@ -173,14 +173,14 @@ mod tests {
                     if writes > 0 {
                         turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes });
                         assert!(turns.writes <= turns.meter.limit(Duration::MAX, turns.meter.base(), now));
-                        flying.extend(std::iter::repeat_n(turns.meter.start(false, now), writes));
+                        flying.extend(std::iter::repeat_n(turns.meter.start(now), writes));
                         counts[group.0 as usize] += 1;
                         turns.end_turn(true);
                     }
                 }
                 assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
                 now += step;
-                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), now);
+                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), false, now);
                 turns.on_load(GroupLoad { is_busy: false, writes: 1 }, GroupLoad::default());
                 turns.advance(now);
             }

@@ -150,6 +150,19 @@ fn a_slow_check_keeps_its_rate() {
     holds_up(Costs { check: ms(5), delay: ms(1), ..Costs::default() }, 10, 8);
 }
 
+/// The backlog waits for the leader's checks, where no follower's log shows it. A node that took this wait for
+/// a long link would admit more, and make the others believe the same.
+#[test]
+fn a_backlog_before_the_log_of_the_leader_does_not_grow() {
+    for (check, writes) in cases::among([(25, 10), (50, 5)]) {
+        let mut plant = Plant::new(Costs { check: ms(check), spread: 0.3, delay: ms(1), ..Costs::default() });
+        let tally = offer(&mut plant, (writes, 600), 8, &[0, 1, 2]);
+        let all = tally.in_time.iter().sum::<usize>();
+        assert!(tally.in_time.iter().all(|count| *count * 20 > all), "{check} ms: {tally:?}");
+        assert!(tally.urgent.iter().all(|time| *time <= ms(2_500)), "{check} ms: {tally:?}");
+    }
+}
+
 #[test]
 fn a_slow_disk_keeps_its_rate() {
     holds_up(Costs { sync: ms(5), disk_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);

@@ -71,7 +71,9 @@ pub(crate) struct Screening {
     /// The indexes of the forwarded commands that aren't applied, and their number.
     proposed: VecDeque<Range<Index>>,
     unapplied: usize,
+    /// The bytes and the number of the commands that wait.
     bytes: usize,
+    commands: usize,
     /// The ticks since the applier last began a task while they waited, and the number of its tasks then.
     idle_ticks: u64,
     begun: u64,
@@ -85,6 +87,11 @@ impl Screening {
 
     pub(crate) fn is_busy(&self) -> bool {
         !self.waiting.is_empty() || self.has_passed()
+    }
+
+    /// Returns the number of commands that wait for their check, or for room in the log.
+    pub(crate) fn commands(&self) -> usize {
+        self.commands
     }
 
     pub(crate) fn skips_check(
@@ -106,6 +113,7 @@ impl Screening {
         }
         let bytes = request.commands.iter().map(|command| command.len() + OVERHEAD).sum();
         self.bytes += bytes;
+        self.commands += request.commands.len();
         if skips_check {
             self.passed.push_back((bytes, request));
         } else {
@@ -139,6 +147,7 @@ impl Screening {
     pub(crate) fn pop_passed(&mut self) -> Option<Forwarded> {
         let (bytes, request) = self.passed.pop_front()?;
         self.bytes -= bytes;
+        self.commands -= request.commands.len();
         Some(request)
     }
 

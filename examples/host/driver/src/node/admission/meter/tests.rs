@@ -11,8 +11,9 @@ struct Bottleneck {
     delay: Duration,
     now: Duration,
     busy_until: Duration,
-    /// The start and the end of each write, and the number of those that the meter has seen end.
-    writes: Vec<(Checkpoint, Duration)>,
+    /// The start and the end of each write, and whether it began alone.
+    writes: Vec<(Checkpoint, Duration, bool)>,
+    /// The number of those that the meter has seen end.
     ended: usize,
     waiting: usize,
 }
@@ -32,8 +33,9 @@ impl Bottleneck {
     fn offer(&mut self, factor: f64, time: Duration) -> usize {
         let (end, mut due, mut most) = (self.now + time, 0.0, 0);
         while self.now < end {
-            while self.writes.get(self.ended).is_some_and(|(_, end)| *end <= self.now) {
-                self.meter.on_finished(1, self.writes[self.ended].0, self.now);
+            while let Some(&(start, _, is_alone)) = self.writes.get(self.ended).filter(|it| it.1 <= self.now)
+            {
+                self.meter.on_finished(1, start, is_alone, self.now);
                 self.ended += 1;
             }
             self.meter.advance(self.ended == self.writes.len(), self.now);
@@ -42,9 +44,9 @@ impl Bottleneck {
             due %= 1.0;
             let limit = self.meter.limit(TIMEOUT, self.meter.base(), self.now);
             while self.waiting > 0 && self.writes.len() - self.ended < limit {
-                let start = self.meter.start(self.ended == self.writes.len(), self.now);
+                let is_alone = self.ended == self.writes.len();
                 self.busy_until = self.busy_until.max(self.now) + self.cost;
-                self.writes.push((start, self.busy_until + self.delay));
+                self.writes.push((self.meter.start(self.now), self.busy_until + self.delay, is_alone));
                 self.waiting -= 1;
             }
             self.meter.is_full = self.waiting > 0;
@@ -75,7 +77,7 @@ fn an_overloaded_bottleneck_stays_busy_and_its_backlog_short() {
         it.offer(2.0, 2 * TIMEOUT);
         let (writes, most) = (&it.writes[first..], max_time(it.meter.base()) * 3 / 2);
         assert!(it.cost * writes.len() as u32 >= 2 * TIMEOUT * 9 / 10, "{:?}", it.meter);
-        assert!(writes.iter().all(|(start, end)| *end - start.at <= most), "{:?}", it.meter);
+        assert!(writes.iter().all(|(start, end, _)| *end - start.at <= most), "{:?}", it.meter);
     });
 }
 
@@ -96,12 +98,15 @@ fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
         let (mut meter, mut now) = (Meter::default(), Duration::ZERO);
         let mut starts = Vec::new();
         for _ in 0..20 {
-            starts.push(meter.start(rng.bool(), now));
+            starts.push(meter.start(now));
             now += Duration::from_micros(rng.u64(..1 << 30) >> rng.u8(..32));
             meter.is_full = rng.bool();
             match rng.u8(..3) {
-                0 => meter.on_refused(now.mul_f64(rng.f64()), now),
-                1 => meter.on_finished(rng.usize(1..10_000), starts.remove(rng.usize(..starts.len())), now),
+                0 => meter.on_timeout(now.mul_f64(rng.f64()), now),
+                1 => {
+                    let start = starts.remove(rng.usize(..starts.len()));
+                    meter.on_finished(rng.usize(1..10_000), start, rng.bool(), now);
+                }
                 _ => {}
             }
         }
@@ -121,7 +126,7 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
         assert!(!it.meter.grants_share(TIMEOUT, base, it.now + TIMEOUT / 2 + max_time(base)));
         assert!(!it.meter.grants_share(base, base, it.now + 2 * base));
         assert!(it.meter.grants_share(max_time(base), base, it.now));
-        it.meter.on_refused(TIMEOUT, it.now);
+        it.meter.on_timeout(TIMEOUT, it.now);
         assert!(it.meter.grants_share(TIMEOUT, base, it.now));
         assert!(!it.meter.grants_share(max_time(base), base, it.now));
     });
@@ -131,9 +136,9 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
 fn writes_are_shed_only_after_one_has_run_out_of_time() {
     let (mut meter, second) = (Meter::default(), Duration::from_secs(1));
     assert!(!meter.sheds(9 * second, second));
-    meter.on_refused(2 * second, TIMEOUT);
+    meter.on_timeout(2 * second, TIMEOUT);
     assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
-    meter.on_refused(TIMEOUT, TIMEOUT);
+    meter.on_timeout(TIMEOUT, TIMEOUT);
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
     meter.advance(true, TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
