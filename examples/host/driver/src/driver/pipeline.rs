@@ -23,12 +23,13 @@ pub(crate) struct Pipeline {
     /// The id of the last request to the leader, and the id up to which all writes have its reply.
     pub(crate) sent: u64,
     pub(crate) answered: u64,
-    /// The last index of a write of this node, and of its log.
+    /// The last index of a write of this node, the last of its log, and the progress of that log.
     pub(crate) last_own: Index,
-    last: Index,
+    pub(crate) last: Index,
+    pub(crate) commit: Index,
     pub(crate) applied: Index,
-    /// The forwarded commands that wait on the leader before its log. A follower has them from a report.
-    waiting: usize,
+    /// Whether forwarded commands pile up before the leader's log. A follower knows that from a report.
+    pub(crate) waits_on_leader: bool,
     /// The machine's average time for a command.
     cost: Duration,
     /// The time of its last batch.
@@ -47,12 +48,6 @@ impl Pipeline {
     /// Returns the number of entries in this node's log that aren't applied.
     pub(crate) fn unapplied(&self) -> usize {
         self.last.since(self.applied) as usize
-    }
-
-    /// Returns whether commands pile up, here or on the leader. However much the nodes hold back, each may
-    /// have one write in flight, which is no backlog.
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.unapplied().saturating_add(self.waiting) >= self.members
     }
 
     /// Returns the machine's time for this many commands.
@@ -87,13 +82,20 @@ impl<M, S: Storage> Driver<M, S> {
             answered,
             last_own: self.delivery.last_own().index,
             last: self.raft.inspect().last_index(),
+            commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
-            waiting: report.map_or(self.screening.commands(), |report| report.waiting),
+            waits_on_leader: report.map_or(self.has_backlog(), |report| report.has_backlog),
             cost: self.machine.cost(),
             last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),
             max_bytes: self.disk.room().max_in_flight,
         }
+    }
+
+    /// Returns whether more forwarded commands wait on this leader than one for each other member.
+    pub(super) fn has_backlog(&self) -> bool {
+        let members = self.roster.conf_state();
+        self.screening.commands() >= (members.voters.len() + members.learners.len()).max(1)
     }
 
     /// Returns whether this leader's followers must hold their writes, because its log has no room.

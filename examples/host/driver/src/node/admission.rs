@@ -20,6 +20,7 @@
 
 mod flights;
 mod meter;
+mod probe;
 pub(crate) mod share;
 mod turns;
 
@@ -31,6 +32,7 @@ use bytes::Bytes;
 pub(super) use self::flights::Amount;
 use self::flights::{Flight, Flights};
 use self::meter::{Meter, max_time};
+use self::probe::Probe;
 use self::share::OVERHEAD;
 use self::turns::GroupLoad;
 pub(super) use self::turns::Turns;
@@ -100,6 +102,9 @@ pub(crate) struct Admission {
     pruned_at: Duration,
     flights: Flights,
     meter: Meter,
+    /// The times until an entry is committed, and until the leader replies to a forwarded write.
+    commits: Probe,
+    replies: Probe,
     /// The group's part of the node's load.
     part: GroupLoad,
     /// The time of the last look at the pipeline, unless the machine's progress causes the next.
@@ -119,6 +124,8 @@ impl Admission {
             pruned_at: Duration::ZERO,
             flights: Flights::default(),
             meter: Meter::default(),
+            commits: Probe::default(),
+            replies: Probe::default(),
             part: GroupLoad::default(),
             unwatched_since: None,
             awaits_turn: false,
@@ -164,28 +171,48 @@ impl Admission {
     /// Notes the progress of the writes in flight.
     pub(super) fn observe(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
         self.flights.follow(pipeline, self.stuck_before(turns, now));
+        self.follow_stages(pipeline, turns, now);
         // Waking up for each batch would cost a thread switch. When in doubt, one batch was enough.
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
-            // A flood that began with the write has delayed it too. A base that includes a backlog would
-            // allow for a longer backlog, and so on.
-            let was_alone = flight.began_alone && !pipeline.has_backlog();
+            // A base that includes a backlog would allow for a longer backlog, and so on.
+            let was_alone = flight.began_alone && !pipeline.waits_on_leader;
             self.meter.on_finished(flight.amount.writes, flight.in_group, was_alone, end);
             turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
+            let latency = end.saturating_sub(flight.in_group.at);
+            self.commits.on_finished(latency);
+            self.replies.on_finished(latency);
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
-            if flight.deadline < end && waited > end.saturating_sub(flight.in_group.at) {
+            if flight.deadline < end && waited > latency {
                 self.on_timeout(waited, turns, now);
             }
         }
         self.update_load(turns, now);
+        // An idle group isn't observed.
+        if !self.part.is_busy {
+            self.commits.cancel();
+            self.replies.cancel();
+        }
         self.meter.advance(!self.part.is_busy, now);
         turns.advance(now);
     }
 
+    /// Times the stages in which a write waits only for links and disks.
+    fn follow_stages(&mut self, pipeline: &Pipeline, turns: &Turns, now: Duration) {
+        // The entries of other nodes are assumed to be as large as this node's.
+        let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
+        let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
+        self.commits.follow([pipeline.last.get(), pipeline.commit.get()], bytes, now);
+        self.replies.follow([pipeline.sent, pipeline.answered], bytes, now);
+        if pipeline.waits_on_leader {
+            self.replies = Probe::default();
+        }
+    }
+
     /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.
     fn base(&self, turns: &Turns) -> Duration {
-        self.meter.base().max(turns.meter.base())
+        self.meter.base().max(turns.meter.base()).max(self.commits.time()).max(self.replies.time())
     }
 
     /// Returns the time before which a write must have begun to count as stuck.
@@ -200,10 +227,14 @@ impl Admission {
 
     /// Tells the node what is in flight. A group that is stuck leaves the room to the others.
     fn update_load(&mut self, turns: &mut Turns, now: Duration) {
-        let writes = self.load().writes;
+        let load = self.load();
         let oldest = self.flights.oldest().unwrap_or(self.admitted.in_group.at);
         let is_stuck = oldest < self.stuck_before(turns, now);
-        let part = GroupLoad { is_busy: writes > 0, writes: if is_stuck { 0 } else { writes } };
+        let part = GroupLoad {
+            is_busy: load.writes > 0,
+            writes: if is_stuck { 0 } else { load.writes },
+            bytes: load.bytes,
+        };
         turns.on_load(self.part, part);
         self.part = part;
     }
@@ -258,11 +289,13 @@ impl Admission {
         }
 
         turns.on_admitted(now);
+        // However much the nodes hold back, each may have one write in the log.
+        let has_backlog = pipeline.unapplied() >= pipeline.members || pipeline.waits_on_leader;
         self.admitted = Flight {
             amount: sum,
             arrived,
             deadline,
-            began_alone: turns.is_idle() && sum.writes == 1 && !pipeline.has_backlog(),
+            began_alone: turns.is_idle() && sum.writes == 1 && !has_backlog,
             in_group: self.meter.start(now),
             in_node: turns.meter.start(now),
         };
@@ -317,7 +350,8 @@ impl Admission {
             return Some(Obstacle::Closed);
         }
         let left = attempt.deadline.saturating_sub(now);
-        if !is_urgent && admitted.writes >= turns.room(self.group, left, now) {
+        // A reply may have waited for other groups on the leader, so its time is no base for the node.
+        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.commits.time(), now) {
             return Some(Obstacle::Node);
         }
 

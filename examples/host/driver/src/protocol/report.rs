@@ -67,9 +67,9 @@ pub struct Report {
     /// From a leader: whether the followers must hold their writes, because its log has no room.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) needs_pause: bool,
-    /// From a leader: the forwarded commands that wait before its log.
+    /// From a leader: whether forwarded commands pile up before its log.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) waiting: usize,
+    pub(crate) has_backlog: bool,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.

@@ -18,12 +18,15 @@ pub(super) struct GroupLoad {
     pub(super) is_busy: bool,
     /// Its writes in flight, unless they are stuck.
     pub(super) writes: usize,
+    /// Its bytes in flight.
+    pub(super) bytes: usize,
 }
 
 pub(crate) struct Turns {
     pub(super) meter: Meter,
     /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
+    bytes: usize,
     busy_groups: usize,
     /// The groups that wait for room. Only the first may take any.
     waiting: VecDeque<GroupId>,
@@ -40,6 +43,7 @@ impl Turns {
         Turns {
             meter: Meter::of_node(),
             writes: 0,
+            bytes: 0,
             busy_groups: 0,
             waiting: VecDeque::new(),
             has_changed: false,
@@ -58,20 +62,26 @@ impl Turns {
         self.busy_groups == 0
     }
 
+    /// Returns the bytes in flight.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Forgets what is outdated. The silence of groups that are stuck says nothing about the node.
     pub(super) fn advance(&mut self, now: Duration) {
         self.meter.advance(self.writes == 0, now);
     }
 
-    /// Returns how many writes with this time `left` a group may begin now.
-    pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> usize {
+    /// Returns how many writes with this time `left` a group may begin now, if its links and syncs take the
+    /// time `delay`.
+    pub(super) fn room(&self, group: GroupId, left: Duration, delay: Duration, now: Duration) -> usize {
         if self.busy_groups < MIN_BUSY_GROUPS || !self.meter.has_rate() {
             return usize::MAX;
         }
         if !self.waiting.is_empty() && !self.is_next(group) {
             return 0;
         }
-        let limit = self.meter.limit(left, self.meter.base(), now);
+        let limit = self.meter.limit(left, self.meter.base().max(delay), now);
         let share = limit.div_ceil(self.waiting.len().max(1));
         share.min(limit.saturating_sub(self.writes))
     }
@@ -79,6 +89,7 @@ impl Turns {
     /// Notes that a group's load has changed.
     pub(super) fn on_load(&mut self, old: GroupLoad, new: GroupLoad) {
         self.writes = self.writes + new.writes - old.writes;
+        self.bytes = self.bytes + new.bytes - old.bytes;
         self.busy_groups = self.busy_groups + usize::from(new.is_busy) - usize::from(old.is_busy);
         self.has_changed |= new.writes < old.writes || (old.is_busy && !new.is_busy);
     }
@@ -161,17 +172,17 @@ mod tests {
             let (mut flying, mut counts) = (Vec::new(), vec![0; groups as usize]);
             // Other groups keep the node busy, so its limit always applies.
             for _ in 0..MIN_BUSY_GROUPS {
-                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
+                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, bytes: 0 });
             }
             (0..groups).for_each(|group| turns.join(GroupId(group)));
             turns.on_changed();
             for _ in 0..300 {
                 while let Some(group) = turns.take_due() {
                     let other = GroupId((group.0 + rng.u64(1..groups)) % groups);
-                    assert_eq!(turns.room(other, Duration::MAX, now), 0, "{seed}");
-                    let writes = turns.room(group, Duration::MAX, now);
+                    assert_eq!(turns.room(other, Duration::MAX, Duration::ZERO, now), 0, "{seed}");
+                    let writes = turns.room(group, Duration::MAX, Duration::ZERO, now);
                     if writes > 0 {
-                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes });
+                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes, bytes: 0 });
                         assert!(turns.writes <= turns.meter.limit(Duration::MAX, turns.meter.base(), now));
                         flying.extend(std::iter::repeat_n(turns.meter.start(now), writes));
                         counts[group.0 as usize] += 1;
@@ -181,7 +192,7 @@ mod tests {
                 assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
                 now += step;
                 turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), false, now);
-                turns.on_load(GroupLoad { is_busy: false, writes: 1 }, GroupLoad::default());
+                turns.on_load(GroupLoad { is_busy: false, writes: 1, bytes: 0 }, GroupLoad::default());
                 turns.advance(now);
             }
             assert!(counts.iter().all(|count| (counts[0] - 1..=counts[0]).contains(count)), "{counts:?}");
@@ -192,18 +203,18 @@ mod tests {
     fn groups_that_are_stuck_leave_the_room_to_the_others() {
         let (mut turns, now) = (measured(), Duration::from_secs(60));
         for _ in 0..40 {
-            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
+            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, bytes: 0 });
         }
         turns.advance(now);
-        assert!(turns.room(GroupId(1), Duration::MAX, now) > 100);
+        assert!(turns.room(GroupId(1), Duration::MAX, Duration::ZERO, now) > 100);
     }
 
     #[test]
     fn the_backlog_of_one_group_holds_up_no_other() {
         let mut turns = measured();
-        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000 });
+        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000, bytes: 0 });
         turns.join(GroupId(1));
-        assert!(turns.room(GroupId(2), Duration::MAX, Duration::from_secs(2)) > 0);
+        assert!(turns.room(GroupId(2), Duration::MAX, Duration::ZERO, Duration::from_secs(2)) > 0);
     }
 
     #[test]

@@ -308,6 +308,26 @@ fn a_long_link_or_sync_is_no_overload() {
     }
 }
 
+/// No write is ever alone, so the nodes must learn the new base in another way.
+#[test]
+fn a_link_or_sync_that_slows_down_under_a_steady_load_is_no_overload() {
+    let usual = Costs { delay: ms(50), ..Costs::default() };
+    let (far, slow) = (Costs { far: ms(400), ..usual }, Costs { sync: ms(1_000), ..usual });
+    for costs in cases::among([Costs { delay: ms(300), ..usual }, far, slow]) {
+        let (mut plant, (sender, results)) = (Plant::of(usual, 3, 1), channel());
+        for step in 0..2_400 {
+            if step == 200 {
+                plant.costs = costs;
+            }
+            let sender = sender.clone();
+            plant.ask(step % 3, Request::write("", move |result| drop(sender.send(result))));
+            plant.run(ms(17));
+        }
+        plant.run(ms(3_000));
+        assert_eq!(results.try_iter().filter(Result::is_ok).count(), 2_400, "{costs:?}");
+    }
+}
+
 #[test]
 fn a_slow_follower_refuses_only_its_own_clients() {
     let mut plant = Plant::new(Costs { apply: [10, 10, 40].map(ms), ..slow_machines() });

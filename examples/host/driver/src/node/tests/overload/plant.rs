@@ -55,6 +55,8 @@ pub(super) struct Costs {
     pub(super) sync: Duration,
     pub(super) disk_byte: Duration,
     pub(super) delay: Duration,
+    /// The further delay to and from the third node.
+    pub(super) far: Duration,
     pub(super) link_byte: Duration,
 }
 
@@ -204,7 +206,7 @@ impl Plant {
                     let busy = self.lanes.entry((node, to, datagram.lane() == Lane::Control)).or_default();
                     let bytes = datagram.encode().len() as u32;
                     *busy = self.now.max(*busy) + self.costs.link_byte * bytes;
-                    let arrival = *busy + self.costs.delay;
+                    let arrival = *busy + self.costs.delay + self.costs.far * u32::from(node == 2 || to == 2);
                     self.sent_bytes += u64::from(bytes);
                     if self.mute != Some(node) && self.deaf != Some(to) {
                         self.schedule(arrival, to, Input::Datagram(datagram));
