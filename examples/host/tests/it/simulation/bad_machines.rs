@@ -86,7 +86,7 @@ fn the_checks_fail_without_each_remedy() {
     for (remedy, lasting, len, first, words) in cases::among([
         (Remedy::Repair, 5, 500, 0, "can't use its files"),
         (Remedy::Healing, 5, 300, 0, "still has a damaged file"),
-        (Remedy::Declaration, 5, 1_500, 109, ""),
+        (Remedy::Declaration, 5, 1_500, 7, ""),
         (Remedy::LeaderPolicy, 0, 10, 0, "got a slow disk"),
         (Remedy::LeaderPolicy, 2, 10, 0, "got a hung state machine"),
         (Remedy::LeaderPolicy, 4, 10, 0, "the preferred node 2 doesn't lead"),
