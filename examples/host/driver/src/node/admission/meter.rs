@@ -85,8 +85,8 @@ impl Meter {
         Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at }
     }
 
-    /// Notes that writes were applied at the time `end`, which may have passed. `was_alone` says that it was a
-    /// single write, which has met no backlog.
+    /// Notes that writes were applied at the time `end`, which may have passed. `was_alone` says that it was
+    /// a single write, which has met no backlog.
     pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, was_alone: bool, end: Duration) {
         self.finished += writes as u64;
         self.moved_at = self.moved_at.max(end);

@@ -150,8 +150,8 @@ fn a_slow_check_keeps_its_rate() {
     holds_up(Costs { check: ms(5), delay: ms(1), ..Costs::default() }, 10, 8);
 }
 
-/// The backlog waits for the leader's checks, where no follower's log shows it. A node that took this wait for
-/// a long link would admit more, and make the others believe the same.
+/// The backlog waits for the leader's checks, where no follower's log shows it. A node that took this wait
+/// for a long link would admit more, and make the others believe the same.
 #[test]
 fn a_backlog_before_the_log_of_the_leader_does_not_grow() {
     for (check, writes) in cases::among([(25, 10), (50, 5)]) {
