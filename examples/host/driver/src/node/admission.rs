@@ -17,6 +17,8 @@
 //! corrected. No estimate refuses a write. But a write that has waited until its time ran out shows more than
 //! a burst. Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload
 //! ends.
+//!
+//! Two [probes](probe) tell a slower link or sync from a backlog, while few bytes are in flight.
 
 mod flights;
 mod meter;
