@@ -139,6 +139,7 @@ pub struct Driver<M, S> {
     callers: Callers,
     forwarding: Forwarding,
     screening: Screening,
+    timing: pipeline::Timing,
     trace: WriteTrace,
 
     // The state machine.

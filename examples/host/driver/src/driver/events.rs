@@ -256,6 +256,7 @@ impl<M, S: Storage> Driver<M, S> {
             info!(self.log, "leadership transfer ended"; "to" => outcome.to.get(), "end" => %outcome.end);
             self.transfers.transferred(*outcome);
         }
+        self.note_echoes(ready);
         self.callers.on_reads(ready);
         self.answer_reads();
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{ProposeError, Storage};
+use raft_core::{ProposeError, ReadMode, Ready, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use super::{Driver, WriteError};
@@ -13,6 +13,16 @@ use crate::request::attempt::Attempt;
 /// The forwarded work in a leader's log at which it holds back more. Checks may take as long again, and the
 /// leader must not count as lagging, which it does after a second.
 const MAX_BACKLOG: Duration = Duration::from_millis(400);
+
+/// Starts the context of a read that only measures a round trip.
+const ECHO_TAG: &[u8] = b"\0rtt";
+
+/// The times that admission exchanges with other nodes.
+#[derive(Default)]
+pub(super) struct Timing {
+    echo: Duration,
+    pub(super) base: Duration,
+}
 
 pub(crate) struct Pipeline {
     pub(crate) term: Term,
@@ -30,6 +40,10 @@ pub(crate) struct Pipeline {
     pub(crate) applied: Index,
     /// Whether forwarded commands pile up before the leader's log. A follower knows that from a report.
     pub(crate) waits_on_leader: bool,
+    /// The time in the last [`ask_for_echo`](Driver::ask_for_echo) that a majority has confirmed.
+    pub(crate) echo: Duration,
+    /// The time of a write without a backlog on another node that leads, if it has reported one.
+    pub(crate) leader_base: Duration,
     /// The machine's average time for a command.
     cost: Duration,
     /// The time of its last batch.
@@ -85,10 +99,33 @@ impl<M, S: Storage> Driver<M, S> {
             commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
             waits_on_leader: report.map_or(self.has_backlog(), |report| report.has_backlog),
+            echo: self.timing.echo,
+            leader_base: report.map_or(Duration::ZERO, |it| it.base),
             cost: self.machine.cost(),
             last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),
             max_bytes: self.disk.room().max_in_flight,
+        }
+    }
+
+    /// Begins a read without a caller. Once it is confirmed, the pipeline shows the time `now`.
+    pub(crate) fn ask_for_echo(&mut self, now: Duration) {
+        let context = [ECHO_TAG, &(now.as_micros() as u64).to_be_bytes()].concat();
+        // Without a leader, there is nothing to measure.
+        let _ = self.raft.read_index(context.into(), ReadMode::Quorum);
+    }
+
+    /// Sets the time of a write without a backlog, which this node reports if it leads. A follower's time
+    /// may include a backlog that it can't see.
+    pub(crate) fn set_base(&mut self, base: Duration) {
+        self.timing.base = if self.raft.leads() { base } else { Duration::ZERO };
+    }
+
+    pub(super) fn note_echoes(&mut self, ready: &Ready) {
+        let time =
+            |context: &[u8]| Some(u64::from_be_bytes(context.strip_prefix(ECHO_TAG)?.try_into().ok()?));
+        if let Some(micros) = ready.read_states.iter().filter_map(|read| time(&read.context)).next_back() {
+            self.timing.echo = Duration::from_micros(micros);
         }
     }
 

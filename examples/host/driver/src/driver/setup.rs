@@ -7,6 +7,7 @@ use raft_core::{Config, RawNode, StartError, Storage};
 use raft_proto::{Index, LogPosition, SnapshotMetadata};
 use slog::Logger;
 
+use super::pipeline::Timing;
 use super::{Applier, Callers, Driver, DriverOptions, LeaderPolicy, Offering, OpenError, StoredSnapshot};
 use crate::applier::{AnyMachine, Mailbox, Shared};
 use crate::disk::internal::Layout;
@@ -190,6 +191,7 @@ impl<M, S: Storage> Driver<M, S> {
             callers: Callers::new(),
             forwarding: Forwarding::new(seed, profile.output),
             screening: Screening::default(),
+            timing: Timing::default(),
             membership: Membership::default(),
             barrier: Barrier::default(),
             upgrades: Upgrades::new(id, profile.has_codec),

@@ -104,6 +104,7 @@ impl<M, S: Storage> Driver<M, S> {
             machine_health,
             reporting,
             listing,
+            timing: _,
         } = self;
         let parts: &[&dyn Part] = &[
             roster,

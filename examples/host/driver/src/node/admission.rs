@@ -18,11 +18,12 @@
 //! a burst. Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload
 //! ends.
 //!
-//! Two [probes](probe) tell a slower link or sync from a backlog, while few bytes are in flight.
+//! The [round trip of a read](round_trip) tells a slower link from a backlog, and a [probe] a slower sync.
 
 mod flights;
 mod meter;
 mod probe;
+mod round_trip;
 pub(crate) mod share;
 mod turns;
 
@@ -33,8 +34,9 @@ use bytes::Bytes;
 
 pub(super) use self::flights::Amount;
 use self::flights::{Flight, Flights};
-use self::meter::{Meter, max_time};
+use self::meter::{JITTER, Meter, max_time};
 use self::probe::Probe;
+use self::round_trip::RoundTrip;
 use self::share::OVERHEAD;
 use self::turns::GroupLoad;
 pub(super) use self::turns::Turns;
@@ -104,9 +106,8 @@ pub(crate) struct Admission {
     pruned_at: Duration,
     flights: Flights,
     meter: Meter,
-    /// The times until an entry is committed, and until the leader replies to a forwarded write.
     commits: Probe,
-    replies: Probe,
+    round_trip: RoundTrip,
     /// The group's part of the node's load.
     part: GroupLoad,
     /// The time of the last look at the pipeline, unless the machine's progress causes the next.
@@ -127,7 +128,7 @@ impl Admission {
             flights: Flights::default(),
             meter: Meter::default(),
             commits: Probe::default(),
-            replies: Probe::default(),
+            round_trip: RoundTrip::default(),
             part: GroupLoad::default(),
             unwatched_since: None,
             awaits_turn: false,
@@ -183,7 +184,8 @@ impl Admission {
             turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
             let latency = end.saturating_sub(flight.in_group.at);
             self.commits.on_finished(latency);
-            self.replies.on_finished(latency);
+            self.round_trip.on_finished(latency);
+            turns.delay = turns.delay.min(latency);
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
             if flight.deadline < end && waited > latency {
@@ -194,27 +196,42 @@ impl Admission {
         // An idle group isn't observed.
         if !self.part.is_busy {
             self.commits.cancel();
-            self.replies.cancel();
         }
         self.meter.advance(!self.part.is_busy, now);
         turns.advance(now);
     }
 
     /// Times the stages in which a write waits only for links and disks.
-    fn follow_stages(&mut self, pipeline: &Pipeline, turns: &Turns, now: Duration) {
+    fn follow_stages(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
         // The entries of other nodes are assumed to be as large as this node's.
         let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
         let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
         self.commits.follow([pipeline.last.get(), pipeline.commit.get()], bytes, now);
-        self.replies.follow([pipeline.sent, pipeline.answered], bytes, now);
-        if pipeline.waits_on_leader {
-            self.replies = Probe::default();
+        if self.round_trip.on_echo(pipeline.echo, bytes, now) {
+            turns.delay = self.round_trip.time().max(pipeline.leader_base);
         }
+    }
+
+    /// Returns the base that a leader tells its followers. While it keeps writing, none of their writes is
+    /// alone. Otherwise its base may be outdated.
+    pub(super) fn base_to_report(&self, turns: &Turns) -> Duration {
+        let base = self.meter.base().max(turns.meter.base()).max(self.commits.time());
+        if turns.is_idle() || base <= JITTER { Duration::ZERO } else { base }
+    }
+
+    /// Returns whether to measure the round trip now, because it may be the reason why a write waits.
+    pub(super) fn take_read(&mut self, turns: &Turns, now: Duration) -> bool {
+        (self.meter.is_full || turns.is_next(self.group)) && self.round_trip.take_due(now)
+    }
+
+    /// Returns the least time of a write, by the evidence that needs no write to be alone.
+    fn delay(&self, turns: &Turns) -> Duration {
+        self.commits.time().max(self.round_trip.time()).max(turns.delay)
     }
 
     /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.
     fn base(&self, turns: &Turns) -> Duration {
-        self.meter.base().max(turns.meter.base()).max(self.commits.time()).max(self.replies.time())
+        self.meter.base().max(turns.meter.base()).max(self.delay(turns))
     }
 
     /// Returns the time before which a write must have begun to count as stuck.
@@ -352,8 +369,7 @@ impl Admission {
             return Some(Obstacle::Closed);
         }
         let left = attempt.deadline.saturating_sub(now);
-        // A reply may have waited for other groups on the leader, so its time is no base for the node.
-        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.commits.time(), now) {
+        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.delay(turns), now) {
             return Some(Obstacle::Node);
         }
 

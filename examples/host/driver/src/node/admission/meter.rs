@@ -11,9 +11,9 @@ use std::time::Duration;
 
 /// The time for which admitted writes may wait for each other. A read or an urgent write waits as long. It
 /// covers the longest batch of commands, so that the next batch is ready when one ends.
-const MAX_DELAY: Duration = Duration::from_millis(500);
+pub(super) const MAX_DELAY: Duration = Duration::from_millis(500);
 /// The delay that shows no backlog yet, because a busy machine or a sync causes it now and then.
-const JITTER: Duration = Duration::from_millis(100);
+pub(super) const JITTER: Duration = Duration::from_millis(100);
 
 /// The state of a meter when writes began.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,8 +34,9 @@ pub(super) struct Meter {
     moved_at: Duration,
     /// The writes that finished while the last one was in flight, and the time that they took.
     rate: Option<(u64, Duration)>,
-    /// The time of the last write, or zero once nothing is in flight.
+    /// The time of the last write, and whether nothing has been in flight since.
     latency: Duration,
+    was_idle: bool,
     /// The time of a write without a backlog: the shortest since one was alone.
     base: Duration,
     overload: Option<Overload>,
@@ -72,7 +73,7 @@ impl Meter {
     pub(super) fn advance(&mut self, is_idle: bool, now: Duration) {
         if is_idle {
             self.moved_at = now;
-            self.latency = Duration::ZERO;
+            self.was_idle = true;
         }
         // A slight overload lets the queue run empty now and then. But with a longer memory, each burst that
         // is cut short would cut short the next.
@@ -91,7 +92,7 @@ impl Meter {
         self.finished += writes as u64;
         self.moved_at = self.moved_at.max(end);
         self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));
-        self.latency = end.saturating_sub(start.at);
+        (self.latency, self.was_idle) = (end.saturating_sub(start.at), false);
         self.base = if was_alone { self.latency } else { self.base.min(self.latency) };
     }
 
@@ -107,9 +108,11 @@ impl Meter {
         if self.overload.is_some() { left / 2 } else { left }
     }
 
-    /// Returns the time of the last write, or the time without progress if that is longer.
+    /// Returns the time of the last write, or the time without progress if that is longer. Idleness outdates
+    /// the write.
     fn delay(&self, now: Duration) -> Duration {
-        self.latency.max(now - self.moved_at)
+        let silence = now - self.moved_at;
+        if self.was_idle { silence } else { silence.max(self.latency) }
     }
 
     /// Returns the number of writes in flight at which a write with this time `left` must wait. It is above

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The bytes that even a link of 50 kB/s passes in a third of a second. With more, the backlog of such a link
 /// would count as its delay, and grow.
-const FEW_BYTES: usize = 16 << 10;
+pub(super) const FEW_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Probe {

@@ -24,6 +24,8 @@ pub(super) struct GroupLoad {
 
 pub(crate) struct Turns {
     pub(super) meter: Meter,
+    /// The last round trip of any group or the base of its leader, until a write is quicker.
+    pub(super) delay: Duration,
     /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
     bytes: usize,
@@ -42,6 +44,7 @@ impl Turns {
     pub(crate) fn new() -> Turns {
         Turns {
             meter: Meter::of_node(),
+            delay: Duration::ZERO,
             writes: 0,
             bytes: 0,
             busy_groups: 0,

@@ -173,6 +173,18 @@ fn a_slow_link_keeps_its_rate() {
     holds_up(Costs { delay: ms(20), link_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
 }
 
+/// Reads wait behind the backlog here, so it passes for a long link. It must still stop growing.
+#[test]
+fn a_slow_link_with_a_single_lane_keeps_its_rate() {
+    let costs = Costs { delay: ms(20), link_byte: ms(1) / 500, has_one_lane: true, ..Costs::default() };
+    for nodes in cases::among([&[0][..], &[0, 1, 2]]) {
+        let tally = offer(&mut Plant::new(costs), (10, 400), 10_000, nodes);
+        println!("{tally:?}");
+        assert!(tally.in_time.iter().sum::<usize>() >= 1_700 && tally.unknown < 100, "{tally:?}");
+        assert!(tally.urgent.iter().all(|time| *time <= ms(4_000)), "{tally:?}");
+    }
+}
+
 /// The queue grows so slowly that its writes are late for many seconds before one times out in it.
 #[test]
 fn a_slight_overload_costs_few_unknown_outcomes() {
@@ -308,23 +320,52 @@ fn a_long_link_or_sync_is_no_overload() {
     }
 }
 
+/// Lets all nodes write steadily for 40 s, and changes the costs early on. Returns when each failed write
+/// began.
+fn failures_after_a_change([usual, later]: [Costs; 2], groups: u64, bytes: usize) -> Vec<Duration> {
+    let (mut plant, (sender, failures)) = (Plant::of(usual, 3, groups), channel());
+    let (command, mut rng) = (Bytes::from(vec![1; bytes]), fastrand::Rng::with_seed(1));
+    for step in 0..2_400 {
+        if step == 200 {
+            plant.costs = later;
+        }
+        let sender = sender.clone();
+        let write = Request::write(command.clone(), move |it| drop(sender.send((step, it))));
+        plant.ask(rng.usize(..3), write.in_group(GroupId(rng.u64(..groups))));
+        plant.run(ms(17));
+    }
+    plant.run(ms(11_000));
+    let results = Vec::from_iter(failures.try_iter());
+    assert_eq!(results.len(), 2_400);
+    results.into_iter().filter(|(_, it)| it.is_err()).map(|(step, _)| ms(17) * step).collect()
+}
+
 /// No write is ever alone, so the nodes must learn the new base in another way.
 #[test]
 fn a_link_or_sync_that_slows_down_under_a_steady_load_is_no_overload() {
     let usual = Costs { delay: ms(50), ..Costs::default() };
-    let (far, slow) = (Costs { far: ms(400), ..usual }, Costs { sync: ms(1_000), ..usual });
-    for costs in cases::among([Costs { delay: ms(300), ..usual }, far, slow]) {
-        let (mut plant, (sender, results)) = (Plant::of(usual, 3, 1), channel());
-        for step in 0..2_400 {
-            if step == 200 {
-                plant.costs = costs;
-            }
-            let sender = sender.clone();
-            plant.ask(step % 3, Request::write("", move |result| drop(sender.send(result))));
-            plant.run(ms(17));
-        }
-        plant.run(ms(3_000));
-        assert_eq!(results.try_iter().filter(Result::is_ok).count(), 2_400, "{costs:?}");
+    let (long, far) = (Costs { delay: ms(300), ..usual }, Costs { far: ms(400), ..usual });
+    let sync = |millis| Costs { sync: ms(millis), ..usual };
+    for (costs, groups, bytes) in cases::among([
+        (long, 1, 2_000),
+        (long, 10, 2_000),
+        (Costs { delay: ms(450), ..usual }, 1, 0),
+        (far, 1, 2_000),
+        (sync(1_000), 1, 0),
+        (sync(700), 10, 2_000),
+    ]) {
+        let failures = failures_after_a_change([usual, costs], groups, bytes);
+        assert!(failures.is_empty(), "{} of {bytes} bytes in {groups} groups: {costs:?}", failures.len());
+    }
+}
+
+/// The limits must fall until a write is alone. The leader's falls first, and it then writes freely again.
+#[test]
+fn all_nodes_learn_that_the_batches_of_the_machines_have_become_slower() {
+    let usual = Costs { delay: ms(50), ..Costs::default() };
+    for batch in cases::among([500, 800]) {
+        let last = failures_after_a_change([usual, Costs { batch: ms(batch), ..usual }], 1, 0).pop();
+        assert!(last.is_none_or(|began| began < ms(25_000)), "{batch} ms: {last:?}");
     }
 }
 

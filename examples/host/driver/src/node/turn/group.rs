@@ -118,6 +118,7 @@ impl Group {
         if !self.admission.is_idle() {
             self.admit(turns, now);
         }
+        self.driver.set_base(self.admission.base_to_report(turns));
         if !self.reads.is_empty() {
             self.driver.read(std::mem::take(&mut self.reads));
         }
@@ -138,6 +139,9 @@ impl Group {
             Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns, now),
             Some(Admitted::Check(commands)) => self.machine.mailbox.push(Task::CheckOwn(commands)),
             None => {}
+        }
+        if self.admission.take_read(turns, now) {
+            self.driver.ask_for_echo(now);
         }
         if !was_checking {
             self.machine.facts.set_congested(self.admission.queued() > 0);

@@ -58,6 +58,8 @@ pub(super) struct Costs {
     /// The further delay to and from the third node.
     pub(super) far: Duration,
     pub(super) link_byte: Duration,
+    /// Whether heartbeats wait behind entries.
+    pub(super) has_one_lane: bool,
 }
 
 pub(super) struct Plant {
@@ -203,7 +205,8 @@ impl Plant {
             match action {
                 Action::Send(_, datagram) => {
                     let to = datagram.to().get() as usize - 1;
-                    let busy = self.lanes.entry((node, to, datagram.lane() == Lane::Control)).or_default();
+                    let is_apart = datagram.lane() == Lane::Control && !self.costs.has_one_lane;
+                    let busy = self.lanes.entry((node, to, is_apart)).or_default();
                     let bytes = datagram.encode().len() as u32;
                     *busy = self.now.max(*busy) + self.costs.link_byte * bytes;
                     let arrival = *busy + self.costs.delay + self.costs.far * u32::from(node == 2 || to == 2);
