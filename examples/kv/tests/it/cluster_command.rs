@@ -207,7 +207,7 @@ fn commands_find_it_whichever_nodes_are_down() {
     for id in ["1", "2", "3"] {
         assert_eq!(run(&["fault", "restart", "--node", id]).0, 0);
     }
-    assert_eq!(run(&["get", "k"]), done("3"));
+    wait_until("a restarted node listens", || run(&["get", "k"]) == done("3"));
     // The order doesn't go to the node that it kills.
     let urls = addrs.join(",");
     assert_eq!(run(&["fault", "kill", "1", "--url", &urls]), done("killed node 1\n"));

@@ -82,24 +82,42 @@ fn a_seed_determines_the_whole_run() {
 
 #[test]
 fn the_checks_fail_without_each_remedy() {
-    // Few plans restore a copy at a harmful moment, so that search begins near one.
-    for (remedy, lasting, len, first, words) in cases::among([
-        (Remedy::Repair, 5, 500, 0, "can't use its files"),
-        (Remedy::Healing, 5, 300, 0, "still has a damaged file"),
-        (Remedy::Declaration, 5, 1_500, 7, ""),
-        (Remedy::LeaderPolicy, 0, 10, 0, "got a slow disk"),
-        (Remedy::LeaderPolicy, 2, 10, 0, "got a hung state machine"),
-        (Remedy::LeaderPolicy, 4, 10, 0, "the preferred node 2 doesn't lead"),
-        (Remedy::Health, 2, 10, 0, "calls itself healthy"),
-        (Remedy::Handshake, 7, 10, 0, "a data directory that was replaced"),
-        (Remedy::DivergenceDetection, 8, 10, 0, "has diverged unnoticed"),
-        (Remedy::DivergenceDetection, 9, 10, 0, "has diverged unnoticed"),
+    for (remedy, lasting, len, words) in cases::among([
+        (Remedy::Repair, 5, 500, "can't use its files"),
+        (Remedy::Healing, 5, 300, "still has a damaged file"),
+        (Remedy::LeaderPolicy, 0, 10, "got a slow disk"),
+        (Remedy::LeaderPolicy, 2, 10, "got a hung state machine"),
+        (Remedy::LeaderPolicy, 4, 10, "the preferred node 2 doesn't lead"),
+        (Remedy::Health, 2, 10, "calls itself healthy"),
+        (Remedy::Handshake, 7, 10, "a data directory that was replaced"),
+        (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
+        (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
     ]) {
         let fails =
             |data: &String| chain().without(remedy).replay(data).is_err_and(|it| it.reason.contains(words));
-        let data = (first..first + 100).map(|seed| input(lasting, seed, len)).find(fails);
+        let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
         chain().replay(&data.unwrap_or_else(|| panic!("not found without {remedy:?}: {words}"))).unwrap();
     }
+}
+
+/// Few random plans restore a copy at a harmful moment, so this one is staged.
+#[test]
+fn the_checks_fail_if_a_restored_copy_is_not_declared() {
+    let (wait, write) = ("003f0000", "0112000000");
+    let actions = [
+        &wait.repeat(4),  // Node 2 becomes the leader.
+        "000000010001",   // The disk of node 1 is copied.
+        "02330300",       // Node 3 is partitioned.
+        write,            // Only nodes 1 and 2 store this write.
+        "00000301000407", // Node 1 is restored.
+        "01330000",       // Node 2 crashes.
+        "022b00",         // Node 3 returns.
+        &wait.repeat(3),
+    ];
+    // Three nodes, of which node 2 is preferred. The seed chooses the commands and the delays.
+    let plan = |seed: u16| format!("05{seed:04x}00030000000001{}", actions.concat());
+    let fails = |plan: &String| chain().without(Remedy::Declaration).replay(plan).is_err();
+    chain().replay(&(0..20).map(plan).find(fails).unwrap()).unwrap();
 }
 
 #[test]
