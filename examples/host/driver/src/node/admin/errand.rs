@@ -14,6 +14,8 @@ use crate::request::admin_retries::{AdminRetries, SHORT_PAUSE};
 
 enum State {
     PausedUntil(Duration),
+    /// The leader has refused the operation, and would do so again.
+    Refused,
     Here(Box<Local>),
     Forwarded(Pending<Result<Bytes, AdminError>>),
 }
@@ -41,6 +43,11 @@ impl Errand {
         }
     }
 
+    /// Returns whether it has ended with a refusal, which the error of an earlier attempt may hide.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.state, State::Refused)
+    }
+
     /// Begins again after its end. A later error still accounts for the earlier attempts.
     pub(super) fn repeat(&mut self, now: Duration, deadline: Duration) {
         self.deadline = deadline;
@@ -54,6 +61,9 @@ impl Errand {
                 Err(error) => error,
             };
             let Some(pause) = self.retries.pause_after(&error, cx.time_until(self.deadline)) else {
+                if matches!(error, AdminError::Refused(_) | AdminError::Unreachable(_)) {
+                    self.state = State::Refused;
+                }
                 return Poll::Ready(Err(self.retries.give_up(error)));
             };
             self.state = State::PausedUntil(cx.now + pause);
@@ -65,7 +75,7 @@ impl Errand {
             self.state = self.begin(cx)?;
         }
         match &mut self.state {
-            State::PausedUntil(_) => Poll::Pending,
+            State::PausedUntil(_) | State::Refused => Poll::Pending,
             State::Here(local) => local.poll(cx, self.group, self.deadline),
             State::Forwarded(reply) => reply.poll_until(cx, self.deadline).map(|reply| decode_reply(reply?)),
         }

@@ -50,7 +50,9 @@ impl Joining {
         loop {
             if self.unfinished.is_none() {
                 match self.attempt.poll(cx) {
-                    Poll::Ready(Err(error @ (AdminError::StillLearner { .. } | AdminError::Unknown(_)))) => {
+                    Poll::Ready(Err(error @ (AdminError::StillLearner { .. } | AdminError::Unknown(_))))
+                        if !self.attempt.is_refused() =>
+                    {
                         self.unfinished = Some(error);
                     }
                     Poll::Pending if cx.has_passed(self.inquired_at + pause(cx.settings.timeout)) => {}

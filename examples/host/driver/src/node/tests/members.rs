@@ -97,6 +97,25 @@ fn the_wait_for_a_new_voter_lasts_as_long_as_its_progress() {
     assert!(world.now - start > Duration::from_secs(15), "{:?}", world.now - start);
 }
 
+/// The log of a busy member keeps growing, which must not pass for the progress of the request.
+#[test]
+fn a_refusal_ends_the_wait_for_a_member_although_an_earlier_attempt_was_lost() {
+    for addr in ["0.0.0.0:7101", "node:4"] {
+        let mut world = World::new(3);
+        let (leader, follower) = world.settle();
+        let answer = world.begin(follower, |done| Request::set_member(member(follower, addr), done));
+        let (start, first_attempt) = (world.now, world.settings(leader, 3).timeout);
+        while world.now < start + 2 * first_attempt {
+            let is_lost = world.now <= start + first_attempt;
+            world.loses = Box::new(move |it| is_lost && it.encode().windows(9).any(|it| it == b"SetMember"));
+            world.write(leader, "a").unwrap();
+            world.now += Duration::from_millis(10);
+        }
+        let result = answer.try_recv();
+        assert!(matches!(result, Ok(Err(AdminError::Unknown(_)))), "{addr}: {result:?}");
+    }
+}
+
 #[test]
 fn a_leader_can_be_demoted_or_removed_but_not_the_last_voter() {
     let mut world = World::new(3);
