@@ -189,6 +189,14 @@ fn errors_and_panics_of_the_three_functions_are_failures() {
     });
 }
 
+/// This plan limits the log to 8 kB, so each command needs a snapshot.
+#[test]
+fn commands_that_exceed_the_limit_of_the_log_raise_no_alarm() {
+    let large = |rng: &mut Rng| number(rng).repeat(2_500);
+    let plan = "912073912c095de8e9ce8ea82886908b96d1fb71751a";
+    replay(plan, |_| Ok(Chain::default()), large, |chain| chain.hash).unwrap();
+}
+
 #[test]
 fn any_bytes_are_a_valid_run() {
     for data in [vec![], vec![0; 200], vec![255; 200], (0..=255).collect(), (0..=255).rev().collect()] {

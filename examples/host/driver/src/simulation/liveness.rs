@@ -10,13 +10,17 @@ use super::damage;
 use super::outcome::Check;
 use super::place::Place;
 use super::requests::Requests;
-use super::settings::TICK;
+use super::settings::{SECOND, TICK};
 
 /// The time within which everything must finish, in seconds.
 const PATIENCE: u64 = 60;
 
 /// The time between two attempts.
 const PAUSE: u64 = 4 * TICK;
+
+/// The time after which attempts become ten times as rare. If a command exceeds the limit of the log, a
+/// cluster applies only a few in a second, and the attempts alone would overload it.
+const HURRY: u64 = 10 * SECOND;
 
 /// The nodes that have served a client since the faults ended.
 #[derive(Default)]
@@ -31,12 +35,13 @@ pub(super) fn check(requests: &mut Requests<'_>) -> Check {
     requests.cluster.end_all_faults()?;
     requests.cluster.settings.ids().try_for_each(|id| requests.cluster.upgrade(id))?;
     requests.wait(PAUSE)?;
-    let (end, mut served) = (requests.cluster.now() + PATIENCE * 1_000_000, Served::default());
+    let (start, mut served) = (requests.cluster.now(), Served::default());
     while let Some(missing) = attempt(requests, &served)? {
-        if requests.cluster.now() > end {
+        let waited = requests.cluster.now() - start;
+        if waited > PATIENCE * SECOND {
             return Err(format!("{missing}, although all faults ended {PATIENCE} s ago"));
         }
-        for (id, ended) in requests.wait(PAUSE)? {
+        for (id, ended) in requests.wait(if waited < HURRY { PAUSE } else { 10 * PAUSE })? {
             match ended {
                 Ended::Write(.., Ok(_)) => served.writes.insert(id),
                 Ended::Read(Ok(())) => served.reads.insert(id),
