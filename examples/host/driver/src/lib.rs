@@ -27,6 +27,7 @@ mod applier;
 pub mod backup;
 pub mod driver;
 mod fatal;
+mod fixed_time;
 #[cfg(test)]
 mod fixtures;
 #[expect(missing_docs, reason = "only `internal` exports them")]

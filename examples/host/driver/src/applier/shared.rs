@@ -32,6 +32,7 @@ struct Facts {
     failure: OnceLock<Failure>,
     cost_nanos: AtomicU64,
     batch_nanos: AtomicU64,
+    fixed_nanos: AtomicU64,
     is_congested: AtomicBool,
 }
 
@@ -52,6 +53,7 @@ impl<M> Shared<M> {
             failure: OnceLock::new(),
             cost_nanos: 0.into(),
             batch_nanos: 0.into(),
+            fixed_nanos: 0.into(),
             is_congested: false.into(),
         };
         Shared { machine: Arc::new(RwLock::new(machine)), facts: Arc::new(facts) }
@@ -107,7 +109,13 @@ impl<M> Shared<M> {
         Duration::from_nanos(self.facts.batch_nanos.load(Ordering::Relaxed))
     }
 
+    /// Returns the time of a batch without commands.
+    pub(crate) fn fixed_time(&self) -> Duration {
+        Duration::from_nanos(self.facts.fixed_nanos.load(Ordering::Relaxed))
+    }
+
     pub(super) fn set_speed(&self, speed: &Speed) {
+        self.facts.fixed_nanos.store(speed.fixed_time().as_nanos() as u64, Ordering::Relaxed);
         self.facts.cost_nanos.store(speed.cost().as_nanos() as u64, Ordering::Relaxed);
         self.facts.batch_nanos.store(speed.last_batch().as_nanos() as u64, Ordering::Relaxed);
     }

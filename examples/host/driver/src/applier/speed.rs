@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use crate::fixed_time::FixedTime;
+
 /// The bounds of the time for the commands of one batch.
 const MIN_BATCH: Duration = Duration::from_millis(50);
 const MAX_BATCH: Duration = Duration::from_millis(500);
 /// The work that the average covers. It is a few batches, so that the estimate is recent.
 const AVERAGED: Duration = Duration::from_millis(100);
+/// The commands that are no backlog, because each of three nodes may always have one in flight.
+const FEW_COMMANDS: usize = 3;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Speed {
@@ -17,6 +21,7 @@ pub(super) struct Speed {
     total: Duration,
     /// The part of it that no command took, such as the wait for readers and a database's commit.
     overhead: Duration,
+    fixed: FixedTime<FEW_COMMANDS>,
 }
 
 impl Speed {
@@ -28,6 +33,11 @@ impl Speed {
 
     pub(super) fn last_batch(&self) -> Duration {
         self.total
+    }
+
+    /// Returns the part of the overhead that doesn't grow with a batch.
+    pub(super) fn fixed_time(&self) -> Duration {
+        self.fixed.get()
     }
 
     /// Returns the time for the commands of the next batch.
@@ -48,6 +58,7 @@ impl Speed {
         self.average = old * (1.0 - weight) + new / count * weight;
         self.total = total;
         self.overhead = total.saturating_sub(spent);
+        self.fixed.on_batch(commands, self.overhead);
     }
 }
 

@@ -6,6 +6,7 @@ use raft_core::{ProposeError, ReadMode, Ready, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use super::{Driver, WriteError};
+use crate::health::sync_times::SLOW_SYNC;
 use crate::naive;
 use crate::parts::raft_ext::RaftExt;
 use crate::request::attempt::Attempt;
@@ -21,7 +22,9 @@ const ECHO_TAG: &[u8] = b"\0rtt";
 #[derive(Default)]
 pub(super) struct Timing {
     echo: Duration,
-    pub(super) base: Duration,
+    /// The fixed time of this node's syncs, and the longer one that a write needs for a majority.
+    pub(super) own_sync: Duration,
+    sync: Duration,
 }
 
 pub(crate) struct Pipeline {
@@ -42,8 +45,8 @@ pub(crate) struct Pipeline {
     pub(crate) waits_on_leader: bool,
     /// The time in the last [`ask_for_echo`](Driver::ask_for_echo) that a majority has confirmed.
     pub(crate) echo: Duration,
-    /// The time of a write without a backlog on another node that leads, if it has reported one.
-    pub(crate) leader_base: Duration,
+    /// The time for a write's syncs and batches, however few writes are in flight.
+    pub(crate) fixed_time: Duration,
     /// The machine's average time for a command.
     cost: Duration,
     /// The time of its last batch.
@@ -100,7 +103,8 @@ impl<M, S: Storage> Driver<M, S> {
             applied: self.delivery.applied(),
             waits_on_leader: report.map_or(self.has_backlog(), |report| report.has_backlog),
             echo: self.timing.echo,
-            leader_base: report.map_or(Duration::ZERO, |it| it.base),
+            // A write waits for one batch at its checks, and is applied in another.
+            fixed_time: self.timing.sync + 2 * self.machine.fixed_time(),
             cost: self.machine.cost(),
             last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),
@@ -115,10 +119,17 @@ impl<M, S: Storage> Driver<M, S> {
         let _ = self.raft.read_index(context.into(), ReadMode::Quorum);
     }
 
-    /// Sets the time of a write without a backlog, which this node reports if it leads. A follower's time
-    /// may include a backlog that it can't see.
-    pub(crate) fn set_base(&mut self, base: Duration) {
-        self.timing.base = if self.raft.leads() { base } else { Duration::ZERO };
+    /// Notes the fixed time of this node's syncs. Call this before each tick.
+    pub(crate) fn set_fixed_sync(&mut self, time: Duration) {
+        // The report of a quick disk stays short.
+        let own_sync = if time < SLOW_SYNC { Duration::ZERO } else { time };
+        let voters = &self.roster.conf_state().voters;
+        let of =
+            |id| if id == self.raft.id() { Some(own_sync) } else { Some(self.peers.report(id)?.fixed_sync) };
+        let mut times = Vec::from_iter(voters.iter().copied().filter_map(of));
+        times.sort_unstable();
+        let of_majority = times.get(voters.len() / 2).copied().unwrap_or_default();
+        (self.timing.own_sync, self.timing.sync) = (own_sync, own_sync.max(of_majority));
     }
 
     pub(super) fn note_echoes(&mut self, ready: &Ready) {

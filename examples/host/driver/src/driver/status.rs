@@ -98,7 +98,7 @@ impl<M, S: Storage> Driver<M, S> {
             command_cost: Some(self.machine.cost()).filter(|cost| !cost.is_zero()),
             needs_pause: self.needs_pause(),
             has_backlog: self.has_backlog(),
-            base: self.timing.base,
+            fixed_sync: self.timing.own_sync,
             priority: self.leadership.priority(),
             requested_term: self.transfers.requested_term(),
             voters: self.roster.voters_hash(),

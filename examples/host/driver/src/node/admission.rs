@@ -18,11 +18,11 @@
 //! a burst. Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload
 //! ends.
 //!
-//! The [round trip of a read](round_trip) tells a slower link from a backlog, and a [probe] a slower sync.
+//! The [round trip of a read](round_trip) tells a slower link from a backlog. The [fixed
+//! time](crate::fixed_time) of syncs and batches does so for disks and machines.
 
 mod flights;
 mod meter;
-mod probe;
 mod round_trip;
 pub(crate) mod share;
 mod turns;
@@ -34,8 +34,7 @@ use bytes::Bytes;
 
 pub(super) use self::flights::Amount;
 use self::flights::{Flight, Flights};
-use self::meter::{JITTER, Meter, max_time};
-use self::probe::Probe;
+use self::meter::{Meter, max_time};
 use self::round_trip::RoundTrip;
 use self::share::OVERHEAD;
 use self::turns::GroupLoad;
@@ -106,8 +105,9 @@ pub(crate) struct Admission {
     pruned_at: Duration,
     flights: Flights,
     meter: Meter,
-    commits: Probe,
     round_trip: RoundTrip,
+    /// The fixed time at the last look at the pipeline.
+    fixed_time: Duration,
     /// The group's part of the node's load.
     part: GroupLoad,
     /// The time of the last look at the pipeline, unless the machine's progress causes the next.
@@ -127,8 +127,8 @@ impl Admission {
             pruned_at: Duration::ZERO,
             flights: Flights::default(),
             meter: Meter::default(),
-            commits: Probe::default(),
             round_trip: RoundTrip::default(),
+            fixed_time: Duration::ZERO,
             part: GroupLoad::default(),
             unwatched_since: None,
             awaits_turn: false,
@@ -173,8 +173,8 @@ impl Admission {
 
     /// Notes the progress of the writes in flight.
     pub(super) fn observe(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
+        self.follow_delays(pipeline, turns, now);
         self.flights.follow(pipeline, self.stuck_before(turns, now));
-        self.follow_stages(pipeline, turns, now);
         // Waking up for each batch would cost a thread switch. When in doubt, one batch was enough.
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
@@ -183,9 +183,8 @@ impl Admission {
             self.meter.on_finished(flight.amount.writes, flight.in_group, was_alone, end);
             turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
             let latency = end.saturating_sub(flight.in_group.at);
-            self.commits.on_finished(latency);
             self.round_trip.on_finished(latency);
-            turns.delay = turns.delay.min(latency);
+            turns.round_trip = turns.round_trip.min(latency);
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
             if flight.deadline < end && waited > latency {
@@ -193,30 +192,19 @@ impl Admission {
             }
         }
         self.update_load(turns, now);
-        // An idle group isn't observed.
-        if !self.part.is_busy {
-            self.commits.cancel();
-        }
         self.meter.advance(!self.part.is_busy, now);
         turns.advance(now);
     }
 
-    /// Times the stages in which a write waits only for links and disks.
-    fn follow_stages(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
+    /// Notes the times that fewer writes in flight wouldn't save.
+    fn follow_delays(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
+        self.fixed_time = pipeline.fixed_time;
         // The entries of other nodes are assumed to be as large as this node's.
         let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
         let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
-        self.commits.follow([pipeline.last.get(), pipeline.commit.get()], bytes, now);
         if self.round_trip.on_echo(pipeline.echo, bytes, now) {
-            turns.delay = self.round_trip.time().max(pipeline.leader_base);
+            turns.round_trip = self.round_trip.time();
         }
-    }
-
-    /// Returns the base that a leader tells its followers. While it keeps writing, none of their writes is
-    /// alone. Otherwise its base may be outdated.
-    pub(super) fn base_to_report(&self, turns: &Turns) -> Duration {
-        let base = self.meter.base().max(turns.meter.base()).max(self.commits.time());
-        if turns.is_idle() || base <= JITTER { Duration::ZERO } else { base }
     }
 
     /// Returns whether to measure the round trip now, because it may be the reason why a write waits.
@@ -226,7 +214,7 @@ impl Admission {
 
     /// Returns the least time of a write, by the evidence that needs no write to be alone.
     fn delay(&self, turns: &Turns) -> Duration {
-        self.commits.time().max(self.round_trip.time()).max(turns.delay)
+        self.round_trip.time().max(turns.round_trip) + self.fixed_time
     }
 
     /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.

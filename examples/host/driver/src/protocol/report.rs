@@ -70,9 +70,9 @@ pub struct Report {
     /// From a leader: whether forwarded commands pile up before its log.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_backlog: bool,
-    /// From a leader whose node is writing: the time of a write without a backlog, if that is long.
+    /// The time of a sync without a backlog, if that is long.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) base: Duration,
+    pub(crate) fixed_sync: Duration,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.

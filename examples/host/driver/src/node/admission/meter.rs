@@ -13,7 +13,7 @@ use std::time::Duration;
 /// covers the longest batch of commands, so that the next batch is ready when one ends.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(500);
 /// The delay that shows no backlog yet, because a busy machine or a sync causes it now and then.
-pub(super) const JITTER: Duration = Duration::from_millis(100);
+const JITTER: Duration = Duration::from_millis(100);
 
 /// The state of a meter when writes began.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::meter::MAX_DELAY;
-use super::probe::FEW_BYTES;
+use crate::fixed_time::FEW_BYTES;
 
 #[derive(Debug, Default)]
 pub(super) struct RoundTrip {

@@ -24,8 +24,8 @@ pub(super) struct GroupLoad {
 
 pub(crate) struct Turns {
     pub(super) meter: Meter,
-    /// The last round trip of any group or the base of its leader, until a write is quicker.
-    pub(super) delay: Duration,
+    /// The last round trip of any group, until a write is quicker.
+    pub(super) round_trip: Duration,
     /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
     bytes: usize,
@@ -44,7 +44,7 @@ impl Turns {
     pub(crate) fn new() -> Turns {
         Turns {
             meter: Meter::of_node(),
-            delay: Duration::ZERO,
+            round_trip: Duration::ZERO,
             writes: 0,
             bytes: 0,
             busy_groups: 0,
@@ -75,8 +75,8 @@ impl Turns {
         self.meter.advance(self.writes == 0, now);
     }
 
-    /// Returns how many writes with this time `left` a group may begin now, if its links and syncs take the
-    /// time `delay`.
+    /// Returns how many writes with this time `left` a group may begin now, if its links, syncs and batches
+    /// take the time `delay`.
     pub(super) fn room(&self, group: GroupId, left: Duration, delay: Duration, now: Duration) -> usize {
         if self.busy_groups < MIN_BUSY_GROUPS || !self.meter.has_rate() {
             return usize::MAX;

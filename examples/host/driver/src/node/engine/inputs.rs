@@ -60,6 +60,7 @@ impl Engine {
                     let group = (passed > 0).then(|| all.get_mut(id)).flatten();
                     let Some(group) = group.filter(|it| !it.driver.awaits_bootstrap()) else { continue };
                     group.driver.set_sync_time(sync_time);
+                    group.driver.set_fixed_sync(storage.fixed_sync());
                     group.driver.set_uptime(self.now);
                     if let Some(sleep) = group.driver.fall_asleep() {
                         self.effects.push_back(Effect::Broadcast(Packet::Sleep(*id, sleep)));

@@ -13,6 +13,7 @@ use super::log_queue::{LogQueue, LogTask, LogWritten};
 use crate::disk::internal::directory::is_closing;
 use crate::disk::{AddressBook, Damage, DiskError, GroupId, LogWriter, Need, SetAside, Verifier};
 use crate::driver::{SyncTime, SyncTimes};
+use crate::fixed_time::{FEW_BYTES, FixedTime};
 use crate::health::ProblemKind;
 use crate::node::job::{Job, JobKind, JobOutcome};
 use crate::node::turn::effect::Effect;
@@ -43,6 +44,7 @@ pub(crate) struct Storage {
     is_urgent: bool,
     is_full: bool,
     sync_times: SyncTimes,
+    fixed_sync: FixedTime<FEW_BYTES>,
     steps: usize,
     next_step: Duration,
     /// `None` while a job has it.
@@ -73,6 +75,7 @@ impl Storage {
             is_urgent: true,
             is_full: false,
             sync_times: SyncTimes::default(),
+            fixed_sync: FixedTime::default(),
             steps: 0,
             next_step: now.saturating_add(STEP),
             verifier,
@@ -91,6 +94,11 @@ impl Storage {
 
     pub(crate) fn sync_time(&self) -> SyncTime {
         self.sync_times.summary()
+    }
+
+    /// Returns the time of a sync without a backlog.
+    pub(crate) fn fixed_sync(&self) -> Duration {
+        self.fixed_sync.get()
     }
 
     pub(crate) fn push(&mut self, task: LogTask) {
@@ -180,6 +188,8 @@ impl Storage {
         self.is_full = written.is_full;
         if let Some(took) = written.sync_time {
             self.sync_times.record(now, took);
+            let entries = written.batches.iter().flat_map(|batch| &batch.entries);
+            self.fixed_sync.on_batch(entries.filter_map(|it| Some(it.data()?.len())).sum(), took);
         }
         let Some(needs) = &written.needs else { return Vec::new() };
         self.is_healing = false;

@@ -320,9 +320,9 @@ fn a_long_link_or_sync_is_no_overload() {
     }
 }
 
-/// Lets all nodes write steadily for 40 s, and changes the costs early on. Returns when each failed write
-/// began.
-fn failures_after_a_change([usual, later]: [Costs; 2], groups: u64, bytes: usize) -> Vec<Duration> {
+/// Lets all nodes write steadily for 40 s, and changes the costs early on. Returns the number of failed
+/// writes.
+fn failures_after_a_change([usual, later]: [Costs; 2], groups: u64, bytes: usize) -> usize {
     let (mut plant, (sender, failures)) = (Plant::of(usual, 3, groups), channel());
     let (command, mut rng) = (Bytes::from(vec![1; bytes]), fastrand::Rng::with_seed(1));
     for step in 0..2_400 {
@@ -330,23 +330,32 @@ fn failures_after_a_change([usual, later]: [Costs; 2], groups: u64, bytes: usize
             plant.costs = later;
         }
         let sender = sender.clone();
-        let write = Request::write(command.clone(), move |it| drop(sender.send((step, it))));
+        let write = Request::write(command.clone(), move |it| drop(sender.send(it)));
         plant.ask(rng.usize(..3), write.in_group(GroupId(rng.u64(..groups))));
         plant.run(ms(17));
     }
     plant.run(ms(11_000));
     let results = Vec::from_iter(failures.try_iter());
     assert_eq!(results.len(), 2_400);
-    results.into_iter().filter(|(_, it)| it.is_err()).map(|(step, _)| ms(17) * step).collect()
+    results.iter().filter(|it| it.is_err()).count()
 }
 
 /// No write is ever alone, so the nodes must learn the new base in another way.
 #[test]
-fn a_link_or_sync_that_slows_down_under_a_steady_load_is_no_overload() {
+fn a_link_sync_or_batch_that_slows_down_under_a_steady_load_is_no_overload() {
     let usual = Costs { delay: ms(50), ..Costs::default() };
     let (long, far) = (Costs { delay: ms(300), ..usual }, Costs { far: ms(400), ..usual });
     let sync = |millis| Costs { sync: ms(millis), ..usual };
+    let disks = |millis: [u64; 3]| Costs { slow_disks: millis.map(ms), ..usual };
+    let batch = |millis| Costs { batch: ms(millis), apply: [ms(3); 3], ..usual };
     for (costs, groups, bytes) in cases::among([
+        (batch(400), 10, 0),
+        (batch(600), 1, 20_000),
+        (batch(1_100), 1, 0),
+        (disks([0, 0, 800]), 10, 0),
+        (disks([0, 1_100, 1_100]), 1, 0),
+        (disks([600, 600, 0]), 1, 20_000),
+        (sync(1_100), 1, 20_000),
         (long, 1, 2_000),
         (long, 10, 2_000),
         (Costs { delay: ms(450), ..usual }, 1, 0),
@@ -355,17 +364,7 @@ fn a_link_or_sync_that_slows_down_under_a_steady_load_is_no_overload() {
         (sync(700), 10, 2_000),
     ]) {
         let failures = failures_after_a_change([usual, costs], groups, bytes);
-        assert!(failures.is_empty(), "{} of {bytes} bytes in {groups} groups: {costs:?}", failures.len());
-    }
-}
-
-/// The limits must fall until a write is alone. The leader's falls first, and it then writes freely again.
-#[test]
-fn all_nodes_learn_that_the_batches_of_the_machines_have_become_slower() {
-    let usual = Costs { delay: ms(50), ..Costs::default() };
-    for batch in cases::among([500, 800]) {
-        let last = failures_after_a_change([usual, Costs { batch: ms(batch), ..usual }], 1, 0).pop();
-        assert!(last.is_none_or(|began| began < ms(25_000)), "{batch} ms: {last:?}");
+        assert_eq!(failures, 0, "{bytes} bytes in {groups} groups: {costs:?}");
     }
 }
 

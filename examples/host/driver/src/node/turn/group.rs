@@ -118,7 +118,6 @@ impl Group {
         if !self.admission.is_idle() {
             self.admit(turns, now);
         }
-        self.driver.set_base(self.admission.base_to_report(turns));
         if !self.reads.is_empty() {
             self.driver.read(std::mem::take(&mut self.reads));
         }

@@ -53,6 +53,8 @@ pub(super) struct Costs {
     /// Whether the nodes can't time single commands, as if a database did all work in its commit.
     pub(super) is_hidden: bool,
     pub(super) sync: Duration,
+    /// The further time of a sync, in the order of `apply`.
+    pub(super) slow_disks: [Duration; 3],
     pub(super) disk_byte: Duration,
     pub(super) delay: Duration,
     /// The further delay to and from the third node.
@@ -223,6 +225,7 @@ impl Plant {
                     {
                         let entries = written.batches.iter().flat_map(|batch| &batch.entries);
                         time = self.costs.sync
+                            + self.costs.slow_disks[node.min(2)]
                             + self.costs.disk_byte * entries.map(|it| it.encoded_len() as u32).sum();
                         written.sync_time = Some(time);
                     }
