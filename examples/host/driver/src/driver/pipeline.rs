@@ -22,8 +22,9 @@ const ECHO_TAG: &[u8] = b"\0rtt";
 #[derive(Default)]
 pub(super) struct Timing {
     echo: Duration,
-    /// The fixed time of this node's syncs, and the longer one that a write needs for a majority.
-    pub(super) own_sync: Duration,
+    /// The fixed time of this node's syncs, for its report.
+    pub(super) own_sync_ms: u32,
+    /// That time, or the one which a majority of the voters needs, whichever is longer.
     sync: Duration,
 }
 
@@ -122,14 +123,14 @@ impl<M, S: Storage> Driver<M, S> {
     /// Notes the fixed time of this node's syncs. Call this before each tick.
     pub(crate) fn set_fixed_sync(&mut self, time: Duration) {
         // The report of a quick disk stays short.
-        let own_sync = if time < SLOW_SYNC { Duration::ZERO } else { time };
-        let voters = &self.roster.conf_state().voters;
-        let of =
-            |id| if id == self.raft.id() { Some(own_sync) } else { Some(self.peers.report(id)?.fixed_sync) };
-        let mut times = Vec::from_iter(voters.iter().copied().filter_map(of));
+        let own = if time < SLOW_SYNC { 0 } else { time.as_millis().try_into().unwrap_or(u32::MAX) };
+        let (me, voters) = (self.raft.id(), &self.roster.conf_state().voters);
+        let time_of = |id| if id == me { Some(own) } else { Some(self.peers.report(id)?.fixed_sync_ms) };
+        let mut times = Vec::from_iter(voters.iter().copied().filter_map(time_of));
         times.sort_unstable();
         let of_majority = times.get(voters.len() / 2).copied().unwrap_or_default();
-        (self.timing.own_sync, self.timing.sync) = (own_sync, own_sync.max(of_majority));
+        self.timing.own_sync_ms = own;
+        self.timing.sync = Duration::from_millis(own.max(of_majority).into());
     }
 
     pub(super) fn note_echoes(&mut self, ready: &Ready) {

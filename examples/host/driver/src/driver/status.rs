@@ -98,7 +98,7 @@ impl<M, S: Storage> Driver<M, S> {
             command_cost: Some(self.machine.cost()).filter(|cost| !cost.is_zero()),
             needs_pause: self.needs_pause(),
             has_backlog: self.has_backlog(),
-            fixed_sync: self.timing.own_sync,
+            fixed_sync_ms: self.timing.own_sync_ms,
             priority: self.leadership.priority(),
             requested_term: self.transfers.requested_term(),
             voters: self.roster.voters_hash(),

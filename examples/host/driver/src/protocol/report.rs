@@ -70,9 +70,9 @@ pub struct Report {
     /// From a leader: whether forwarded commands pile up before its log.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_backlog: bool,
-    /// The time of a sync without a backlog, if that is long.
+    /// The milliseconds of a sync without a backlog, if the disk is slow.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) fixed_sync: Duration,
+    pub(crate) fixed_sync_ms: u32,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
