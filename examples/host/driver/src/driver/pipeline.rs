@@ -46,8 +46,9 @@ pub(crate) struct Pipeline {
     pub(crate) waits_on_leader: bool,
     /// The time in the last [`ask_for_echo`](Driver::ask_for_echo) that a majority has confirmed.
     pub(crate) echo: Duration,
-    /// The time for a write's syncs and batches, however few writes are in flight.
-    pub(crate) fixed_time: Duration,
+    /// The times for a write's syncs and for its batch, however few writes are in flight.
+    pub(crate) fixed_sync: Duration,
+    pub(crate) fixed_batch: Duration,
     /// The machine's average time for a command.
     cost: Duration,
     /// The time of its last batch.
@@ -104,8 +105,8 @@ impl<M, S: Storage> Driver<M, S> {
             applied: self.delivery.applied(),
             waits_on_leader: report.map_or(self.has_backlog(), |report| report.has_backlog),
             echo: self.timing.echo,
-            // A write waits for one batch at its checks, and is applied in another.
-            fixed_time: self.timing.sync + 2 * self.machine.fixed_time(),
+            fixed_sync: self.timing.sync,
+            fixed_batch: self.machine.fixed_time(),
             cost: self.machine.cost(),
             last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Writes leave their group's queue in order. The first one waits only if there is evidence that it would be
-//! late, or would stay in flight for [too long](meter::max_time):
+//! late, or would stay in flight for [too long](Turns::longest_plan):
 //!
 //! - the group's last writes took long, by its [meter];
 //! - those of the whole node did, by a second meter. The groups then take [turns];
@@ -50,7 +50,7 @@ const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
 /// The number of flights into which writes are split while others wait. The room then returns bit by bit, and
 /// the links, disks and machines work at the same time.
 const FLIGHTS: usize = 4;
-/// The multiple of the [longest time in flight](max_time) after which a write may be lost, or stuck for a
+/// The multiple of the [usual limit](max_time) after which a write may be lost, or stuck for a
 /// reason of its own.
 const STUCK_FACTOR: u32 = 3;
 /// The bytes of an entry besides its command.
@@ -198,7 +198,7 @@ impl Admission {
 
     /// Notes the times that fewer writes in flight wouldn't save.
     fn follow_delays(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
-        self.fixed_time = pipeline.fixed_time;
+        self.fixed_time = pipeline.fixed_sync + pipeline.fixed_batch;
         // The entries of other nodes are assumed to be as large as this node's.
         let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
         let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
@@ -357,21 +357,23 @@ impl Admission {
             return Some(Obstacle::Closed);
         }
         let left = attempt.deadline.saturating_sub(now);
-        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.delay(turns), now) {
+        let batch = pipeline.fixed_batch;
+        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.delay(turns), batch, now) {
             return Some(Obstacle::Node);
         }
 
         // The base may be from a time when commands were cheaper.
         let base = self.base(turns).max(pipeline.cost_of(1));
+        let longest = turns.longest_plan(base, batch);
         let ahead = load.writes.max(pipeline.unapplied() + admitted.writes);
         // Each node may fill its share of the backlog, or the leader, which sees room first, would take all.
-        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.members)) <= max_time(base);
+        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.members)) <= longest;
         let is_in_time = ahead == 0 || pipeline.cost_of(ahead + 1) <= self.meter.allowance(left);
         // The rate counts only this node's writes. So a small part of the backlog would stay small, and the
         // newer writes of other nodes would overtake those that wait here.
         let is_below_share = (load.writes + 1) * pipeline.members <= pipeline.unapplied();
-        let has_room = load.writes < self.meter.limit(left, base, now)
-            || (is_below_share && self.meter.grants_share(left, base, now));
+        let has_room = load.writes < self.meter.limit(left, base, longest, now)
+            || (is_below_share && self.meter.grants_share(left, longest, now));
         let fits = has_share && is_in_time && has_room;
         if fits || (is_urgent && load.writes == 0) { None } else { Some(Obstacle::Group) }
     }

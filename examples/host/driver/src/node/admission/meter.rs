@@ -116,8 +116,8 @@ impl Meter {
     }
 
     /// Returns the number of writes in flight at which a write with this time `left` must wait. It is above
-    /// zero.
-    pub(super) fn limit(&self, left: Duration, base: Duration, now: Duration) -> usize {
+    /// zero. The time in flight should stay below `longest`, whatever the deadline.
+    pub(super) fn limit(&self, left: Duration, base: Duration, longest: Duration, now: Duration) -> usize {
         let silence = now - self.moved_at;
         if !self.is_limiting() && self.delay(now) <= 2 * base + JITTER {
             return usize::MAX;
@@ -125,7 +125,7 @@ impl Meter {
         // A write may just miss a batch at `apply`, and at each of two checks. Fewer writes in flight
         // wouldn't save that time.
         let least = if self.overload.is_some() { left.min(4 * base) } else { 4 * base };
-        let target = least.max(left / 2).min(max_time(base));
+        let target = least.max(left / 2).min(longest);
         let fitting = match self.rate {
             Some((writes, time)) => (writes as f64 * target.div_duration_f64(time.max(silence))) as usize,
             None if silence < target => usize::MAX,
@@ -139,9 +139,9 @@ impl Meter {
     /// Returns whether a write with this time `left` may exceed the limit to fill its node's share of the
     /// backlog. On a node that lags, or with little time under overload, that would only cause
     /// unknown outcomes.
-    pub(super) fn grants_share(&self, left: Duration, base: Duration, now: Duration) -> bool {
-        let longest = 2 * max_time(base);
-        self.delay(now) <= longest.min(left) && (self.overload.is_none() || longest <= left)
+    pub(super) fn grants_share(&self, left: Duration, longest: Duration, now: Duration) -> bool {
+        let lagging = 2 * longest;
+        self.delay(now) <= lagging.min(left) && (self.overload.is_none() || lagging <= left)
     }
 
     /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than
@@ -151,7 +151,7 @@ impl Meter {
     }
 }
 
-/// Returns the longest time in flight for which writes are admitted, whatever their deadlines.
+/// Returns the time in flight that leaves the usual margin above a `base`.
 pub(super) fn max_time(base: Duration) -> Duration {
     2 * base + MAX_DELAY
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::meter::Meter;
+use super::meter::{Meter, max_time};
 use crate::disk::GroupId;
 
 /// The number of groups with writes in flight from which a delay counts as the node's. With fewer, one slow
@@ -75,16 +75,30 @@ impl Turns {
         self.meter.advance(self.writes == 0, now);
     }
 
-    /// Returns how many writes with this time `left` a group may begin now, if its links, syncs and batches
-    /// take the time `delay`.
-    pub(super) fn room(&self, group: GroupId, left: Duration, delay: Duration, now: Duration) -> usize {
+    /// Returns the longest time in flight for which writes are admitted. The groups may share a thread or a
+    /// database, so a write may wait for a `batch` of each, however few commands these have.
+    pub(super) fn longest_plan(&self, base: Duration, batch: Duration) -> Duration {
+        max_time(base + batch * self.busy_groups.max(1) as u32)
+    }
+
+    /// Returns how many writes with this time `left` a group may begin now. Its writes need the time `delay`
+    /// without a backlog, which includes that of a `batch`.
+    pub(super) fn room(
+        &self,
+        group: GroupId,
+        left: Duration,
+        delay: Duration,
+        batch: Duration,
+        now: Duration,
+    ) -> usize {
         if self.busy_groups < MIN_BUSY_GROUPS || !self.meter.has_rate() {
             return usize::MAX;
         }
         if !self.waiting.is_empty() && !self.is_next(group) {
             return 0;
         }
-        let limit = self.meter.limit(left, self.meter.base().max(delay), now);
+        let base = self.meter.base().max(delay);
+        let limit = self.meter.limit(left, base, self.longest_plan(base, batch), now);
         let share = limit.div_ceil(self.waiting.len().max(1));
         share.min(limit.saturating_sub(self.writes))
     }
@@ -158,6 +172,8 @@ impl Turns {
 mod tests {
     use super::*;
 
+    const ZERO: Duration = Duration::ZERO;
+
     /// Returns the turns of a node on which a write has taken a millisecond.
     fn measured() -> Turns {
         let mut turns = Turns::new();
@@ -182,11 +198,12 @@ mod tests {
             for _ in 0..300 {
                 while let Some(group) = turns.take_due() {
                     let other = GroupId((group.0 + rng.u64(1..groups)) % groups);
-                    assert_eq!(turns.room(other, Duration::MAX, Duration::ZERO, now), 0, "{seed}");
-                    let writes = turns.room(group, Duration::MAX, Duration::ZERO, now);
+                    assert_eq!(turns.room(other, Duration::MAX, ZERO, ZERO, now), 0, "{seed}");
+                    let writes = turns.room(group, Duration::MAX, ZERO, ZERO, now);
                     if writes > 0 {
                         turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes, bytes: 0 });
-                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, turns.meter.base(), now));
+                        let base = turns.meter.base();
+                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, base, max_time(base), now));
                         flying.extend(std::iter::repeat_n(turns.meter.start(now), writes));
                         counts[group.0 as usize] += 1;
                         turns.end_turn(true);
@@ -209,7 +226,7 @@ mod tests {
             turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, bytes: 0 });
         }
         turns.advance(now);
-        assert!(turns.room(GroupId(1), Duration::MAX, Duration::ZERO, now) > 100);
+        assert!(turns.room(GroupId(1), Duration::MAX, ZERO, ZERO, now) > 100);
     }
 
     #[test]
@@ -217,7 +234,7 @@ mod tests {
         let mut turns = measured();
         turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000, bytes: 0 });
         turns.join(GroupId(1));
-        assert!(turns.room(GroupId(2), Duration::MAX, Duration::ZERO, Duration::from_secs(2)) > 0);
+        assert!(turns.room(GroupId(2), Duration::MAX, ZERO, ZERO, Duration::from_secs(2)) > 0);
     }
 
     #[test]

@@ -350,6 +350,7 @@ fn a_link_sync_or_batch_that_slows_down_under_a_steady_load_is_no_overload() {
     let batch = |millis| Costs { batch: ms(millis), apply: [ms(3); 3], ..usual };
     for (costs, groups, bytes) in cases::among([
         (batch(400), 10, 0),
+        (Costs { is_shared: true, ..batch(40) }, 20, 0),
         (batch(600), 1, 20_000),
         (batch(1_100), 1, 0),
         (disks([0, 0, 800]), 10, 0),

@@ -42,7 +42,7 @@ impl Bottleneck {
             due += factor / 2.0;
             self.waiting += due as usize;
             due %= 1.0;
-            let limit = self.meter.limit(TIMEOUT, self.meter.base(), self.now);
+            let limit = self.meter.limit(TIMEOUT, self.meter.base(), max_time(self.meter.base()), self.now);
             while self.waiting > 0 && self.writes.len() - self.ended < limit {
                 let is_alone = self.ended == self.writes.len();
                 self.busy_until = self.busy_until.max(self.now) + self.cost;
@@ -112,7 +112,7 @@ fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
         }
         meter.advance(true, now);
         for left in [Duration::ZERO, TIMEOUT, Duration::MAX] {
-            assert!(meter.limit(left, meter.base(), now) > 0);
+            assert!(meter.limit(left, meter.base(), max_time(meter.base()), now) > 0);
         }
     });
 }
@@ -122,13 +122,13 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
     for_any(|mut it, rng| {
         let base = it.meter.base();
         it.offer(rng.f64(), TIMEOUT);
-        assert!(it.meter.grants_share(TIMEOUT, base, it.now));
-        assert!(!it.meter.grants_share(TIMEOUT, base, it.now + TIMEOUT / 2 + max_time(base)));
-        assert!(!it.meter.grants_share(base, base, it.now + 2 * base));
-        assert!(it.meter.grants_share(max_time(base), base, it.now));
+        assert!(it.meter.grants_share(TIMEOUT, max_time(base), it.now));
+        assert!(!it.meter.grants_share(TIMEOUT, max_time(base), it.now + TIMEOUT / 2 + max_time(base)));
+        assert!(!it.meter.grants_share(base, max_time(base), it.now + 2 * base));
+        assert!(it.meter.grants_share(max_time(base), max_time(base), it.now));
         it.meter.on_timeout(TIMEOUT, it.now);
-        assert!(it.meter.grants_share(TIMEOUT, base, it.now));
-        assert!(!it.meter.grants_share(max_time(base), base, it.now));
+        assert!(it.meter.grants_share(TIMEOUT, max_time(base), it.now));
+        assert!(!it.meter.grants_share(max_time(base), max_time(base), it.now));
     });
 }
 
