@@ -31,8 +31,10 @@ pub(crate) enum Vote {
 /// Checks whether this node may campaign now.
 pub(crate) fn may_campaign<S: Storage>(common: &mut Common<S>) -> Result<(), CampaignError> {
     common.check_electable()?;
-    // The node must campaign in the configuration that results from all committed entries.
-    if common.log.has_unapplied_conf_change()? { Err(CampaignError::UnappliedConfChange) } else { Ok(()) }
+    // The node must campaign in the configuration that results from all committed entries. If they can't be
+    // read, the next tick continues the read.
+    let has_change = common.log.has_unapplied_conf_change().inspect_err(|_| common.clock.wake())?;
+    if has_change { Err(CampaignError::UnappliedConfChange) } else { Ok(()) }
 }
 
 /// Returns the request with which this node campaigns.

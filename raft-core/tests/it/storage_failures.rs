@@ -300,6 +300,18 @@ fn a_campaign_that_needs_a_failed_read_does_not_start() {
 }
 
 #[test]
+fn a_read_that_a_refused_campaign_has_begun_continues_at_the_next_tick() {
+    let mut node = node_on(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1], 2), Fault::Fetching), |_| {});
+    node.tick();
+    node.storage().plan.set(Some((0, 1)));
+    assert!(matches!(node.campaign(), Err(CampaignError::Storage(StorageError::Fetching))));
+    node.storage().plan.set(None);
+    let before = node.storage().entries_read.get();
+    node.tick();
+    assert!(node.storage().entries_read.get() > before);
+}
+
+#[test]
 fn a_heartbeat_is_refused_if_the_entry_that_it_counts_on_cannot_be_read() {
     let mut node = node_on(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 0), Fault::Fails), |_| {});
     node.storage().plan.set(Some((0, 1)));

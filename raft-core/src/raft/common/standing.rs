@@ -145,7 +145,8 @@ impl<S: Storage> Common<S> {
         &mut self,
         until: Index,
     ) -> Result<Option<Box<PendingChange>>, StorageError> {
-        self.log.read_changes(until)?;
+        // The next tick continues the read, even if the caller drops the error.
+        self.log.read_changes(until).inspect_err(|_| self.clock.wake())?;
         Ok(self.known_change(until))
     }
 
