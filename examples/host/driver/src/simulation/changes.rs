@@ -46,7 +46,7 @@ pub(super) fn check(requests: &[Asked], group: usize, committed: &[(Index, ConfC
         let Some((asked, error)) = causes.last().zip(refusals.last()) else { continue };
         // A request is refused if another one removes its new learner, and so leaves nothing behind.
         let is_undone = change.kind == ConfChangeKind::AddLearner
-            && matches!(error, AdminError::Refused(_))
+            && refusals.iter().any(|it| matches!(it, AdminError::Refused(_)))
             && committed[at..]
                 .iter()
                 .any(|(_, it)| it.kind == ConfChangeKind::Remove && it.node == change.node);
@@ -59,4 +59,37 @@ pub(super) fn check(requests: &[Asked], group: usize, committed: &[(Index, ConfC
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::id;
+    use crate::oneshot;
+
+    fn refused_addition(error: AdminError) -> Asked {
+        Asked {
+            what: "add node 2".to_owned(),
+            group: 0,
+            adds: Some(id(2)),
+            removes: None,
+            after: vec![Index::ZERO],
+            answer: oneshot::channel().1,
+            outcome: Some(Err(error)),
+        }
+    }
+
+    #[test]
+    fn any_of_several_refused_requests_may_have_added_a_learner_that_was_removed() {
+        let change = |index, kind| (Index::new(index), ConfChangeSingle { kind, node: Some(id(2)) });
+        let committed = [change(5, ConfChangeKind::AddLearner), change(6, ConfChangeKind::Remove)];
+        let errors = [AdminError::Refused("removed".to_owned()), AdminError::NotDone("pending".to_owned())];
+        let mut requests = errors.map(refused_addition);
+        assert!(check(&requests[1..], 0, &committed).is_err());
+        for _ in 0..2 {
+            assert_eq!(check(&requests, 0, &committed), Ok(()));
+            assert!(check(&requests, 0, &committed[..1]).is_err());
+            requests.reverse();
+        }
+    }
 }
