@@ -42,8 +42,8 @@ pub(crate) struct Pipeline {
     pub(crate) last: Index,
     pub(crate) commit: Index,
     pub(crate) applied: Index,
-    /// Whether forwarded commands pile up before the leader's log. A follower knows that from a report.
-    pub(crate) waits_on_leader: bool,
+    /// The forwarded commands that wait before the leader's log. A follower knows them from a report.
+    pub(crate) before_log: usize,
     /// The time in the last [`ask_for_echo`](Driver::ask_for_echo) that a majority has confirmed.
     pub(crate) echo: Duration,
     /// The times for a write's syncs and for its batch, however few writes are in flight.
@@ -67,6 +67,11 @@ impl Pipeline {
     /// Returns the number of entries in this node's log that aren't applied.
     pub(crate) fn unapplied(&self) -> usize {
         self.last.since(self.applied) as usize
+    }
+
+    /// Returns whether more forwarded commands wait on the leader than one for each other member.
+    pub(crate) fn waits_on_leader(&self) -> bool {
+        self.before_log >= self.members.max(1)
     }
 
     /// Returns the machine's time for this many commands.
@@ -103,7 +108,7 @@ impl<M, S: Storage> Driver<M, S> {
             last: self.raft.inspect().last_index(),
             commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
-            waits_on_leader: report.map_or(self.has_backlog(), |report| report.has_backlog),
+            before_log: report.map_or(self.screening.commands(), |report| report.backlog),
             echo: self.timing.echo,
             fixed_sync: self.timing.sync,
             fixed_batch: self.machine.fixed_time(),
@@ -140,12 +145,6 @@ impl<M, S: Storage> Driver<M, S> {
         if let Some(micros) = ready.read_states.iter().filter_map(|read| time(&read.context)).next_back() {
             self.timing.echo = Duration::from_micros(micros);
         }
-    }
-
-    /// Returns whether more forwarded commands wait on this leader than one for each other member.
-    pub(super) fn has_backlog(&self) -> bool {
-        let members = self.roster.conf_state();
-        self.screening.commands() >= (members.voters.len() + members.learners.len()).max(1)
     }
 
     /// Returns whether this leader's followers must hold their writes, because its log has no room.

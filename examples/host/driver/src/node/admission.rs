@@ -179,7 +179,7 @@ impl Admission {
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
             // A base that includes a backlog would allow for a longer backlog, and so on.
-            let was_alone = flight.began_alone && !pipeline.waits_on_leader;
+            let was_alone = flight.began_alone && !pipeline.waits_on_leader();
             self.meter.on_finished(flight.amount.writes, flight.in_group, was_alone, end);
             turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
             let latency = end.saturating_sub(flight.in_group.at);
@@ -202,7 +202,7 @@ impl Admission {
         // The entries of other nodes are assumed to be as large as this node's.
         let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
         let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
-        if self.round_trip.on_echo(pipeline.echo, bytes, now) {
+        if self.round_trip.on_echo(pipeline.echo, bytes, turns.max_round_trip, now) {
             turns.round_trip = self.round_trip.time();
         }
     }
@@ -297,7 +297,7 @@ impl Admission {
 
         turns.on_admitted(now);
         // However much the nodes hold back, each may have one write in the log.
-        let has_backlog = pipeline.unapplied() >= pipeline.members || pipeline.waits_on_leader;
+        let has_backlog = pipeline.unapplied() >= pipeline.members || pipeline.waits_on_leader();
         self.admitted = Flight {
             amount: sum,
             arrived,
@@ -371,7 +371,8 @@ impl Admission {
         let is_in_time = ahead == 0 || pipeline.cost_of(ahead + 1) <= self.meter.allowance(left);
         // The rate counts only this node's writes. So a small part of the backlog would stay small, and the
         // newer writes of other nodes would overtake those that wait here.
-        let is_below_share = (load.writes + 1) * pipeline.members <= pipeline.unapplied();
+        let backlog = pipeline.unapplied().saturating_add(pipeline.before_log);
+        let is_below_share = (load.writes + 1) * pipeline.members <= backlog;
         let has_room = load.writes < self.meter.limit(left, base, longest, now)
             || (is_below_share && self.meter.grants_share(left, longest, now));
         let fits = has_share && is_in_time && has_room;

@@ -30,14 +30,14 @@ impl RoundTrip {
         is_due
     }
 
-    /// Takes the time at which the last confirmed read began, and the bytes in flight. Returns whether that
-    /// read is news.
-    pub(super) fn on_echo(&mut self, echo: Duration, bytes: usize, now: Duration) -> bool {
+    /// Takes the time at which the last confirmed read began, the bytes in flight, and the `max` time that a
+    /// link can explain. Returns whether that read is news.
+    pub(super) fn on_echo(&mut self, echo: Duration, bytes: usize, max: Duration, now: Duration) -> bool {
         let is_news = echo != self.echo;
         if is_news {
             // On a transport with a single lane, a read does wait behind the backlog, which would then allow
             // for an ever longer one.
-            let longest = if bytes < FEW_BYTES { Duration::MAX } else { MAX_DELAY };
+            let longest = if bytes < FEW_BYTES { Duration::MAX } else { max };
             (self.echo, self.time) = (echo, now.saturating_sub(echo).min(longest));
         }
         is_news
@@ -59,7 +59,8 @@ mod tests {
         for _ in 0..50 {
             let (mut trip, mut reads, mut echo) = (RoundTrip::default(), Vec::new(), Duration::ZERO);
             let (delay, bytes) = (Duration::from_millis(10 * rng.u64(1..200)), rng.usize(..2 * FEW_BYTES));
-            let expected = if bytes < FEW_BYTES { delay } else { delay.min(MAX_DELAY) };
+            let max = Duration::from_millis(rng.u64(100..2_000));
+            let expected = if bytes < FEW_BYTES { delay } else { delay.min(max) };
             for now in (0..2_000).map(|step| Duration::from_millis(10 * step)) {
                 if trip.take_due(now) {
                     reads.push(now);
@@ -67,7 +68,7 @@ mod tests {
                 if reads.iter().any(|began| *began + delay == now) && rng.bool() {
                     echo = now - delay;
                 }
-                trip.on_echo(echo, bytes, now);
+                trip.on_echo(echo, bytes, max, now);
                 assert_eq!(trip.time(), if echo.is_zero() { Duration::ZERO } else { expected });
             }
             assert!(reads.windows(2).all(|pair| pair[1] - pair[0] == MAX_DELAY) && !echo.is_zero());

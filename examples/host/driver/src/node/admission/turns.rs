@@ -26,6 +26,8 @@ pub(crate) struct Turns {
     pub(super) meter: Meter,
     /// The last round trip of any group, until a write is quicker.
     pub(super) round_trip: Duration,
+    /// The longest round trip that a link can explain. Campaigns overlap on links that are any slower.
+    pub(super) max_round_trip: Duration,
     /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
     bytes: usize,
@@ -41,10 +43,11 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    pub(crate) fn new() -> Turns {
+    pub(crate) fn new(election_timeout: Duration) -> Turns {
         Turns {
             meter: Meter::of_node(),
             round_trip: Duration::ZERO,
+            max_round_trip: election_timeout / 2,
             writes: 0,
             bytes: 0,
             busy_groups: 0,
@@ -176,7 +179,7 @@ mod tests {
 
     /// Returns the turns of a node on which a write has taken a millisecond.
     fn measured() -> Turns {
-        let mut turns = Turns::new();
+        let mut turns = Turns::new(Duration::from_secs(1));
         turns.meter.on_finished(1, turns.meter.start(Duration::ZERO), true, Duration::from_millis(1));
         turns
     }
@@ -239,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_node_does_not_refuse_all_writes_if_it_has_admitted_others_during_a_long_wait() {
-        let mut turns = Turns::new();
+        let mut turns = Turns::new(Duration::from_secs(1));
         let [arrived, admitted, soon, later] = [1, 9, 10, 15].map(Duration::from_secs);
         turns.on_admitted(admitted);
         turns.on_refused(arrived, soon);

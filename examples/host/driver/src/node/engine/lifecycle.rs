@@ -161,7 +161,7 @@ impl Engine {
             failure: None,
             problems: Default::default(),
             budget: Budget::new(settings.tuning.log_ceiling),
-            groups: Groups::new(),
+            groups: Groups::new(settings.election_timeout()),
             notices: Default::default(),
             waiting: 0,
             is_checking: false,

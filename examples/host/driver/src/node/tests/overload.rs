@@ -163,6 +163,19 @@ fn a_backlog_before_the_log_of_the_leader_does_not_grow() {
     }
 }
 
+/// The leader checks in order of arrival, so a node with few writes in flight would keep its low rate.
+#[test]
+fn a_flood_before_the_log_of_the_leader_leaves_room_for_the_other_nodes() {
+    let mostly_one = &[1, 1, 1, 1, 1, 1, 1, 1, 0, 2][..];
+    for (check, nodes) in cases::among([(10, mostly_one), (10, &[0, 1, 2]), (25, mostly_one)]) {
+        let mut plant = Plant::new(Costs { check: ms(check), spread: 0.1, delay: ms(1), ..Costs::default() });
+        let tally = offer(&mut plant, (20, 600), 8, nodes);
+        let all = tally.in_time.iter().sum::<usize>();
+        println!("{check} ms: {tally:?}");
+        assert!(tally.in_time.iter().all(|count| *count * 7 > all));
+    }
+}
+
 #[test]
 fn a_slow_disk_keeps_its_rate() {
     holds_up(Costs { sync: ms(5), disk_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
@@ -366,6 +379,16 @@ fn a_link_sync_or_batch_that_slows_down_under_a_steady_load_is_no_overload() {
     ]) {
         let failures = failures_after_a_change([usual, costs], groups, bytes);
         assert_eq!(failures, 0, "{bytes} bytes in {groups} groups: {costs:?}");
+    }
+}
+
+/// With this many bytes in flight, only the election timeout tells a long link from a backlog.
+#[test]
+fn a_round_trip_that_grows_to_a_fraction_of_the_election_timeout_is_no_overload() {
+    let usual = Costs { delay: ms(50), election_ticks: Some(30), ..Costs::default() };
+    for (delay, groups, bytes) in cases::among([(365, 1, 2_000), (450, 10, 20_000), (450, 1, 20_000)]) {
+        let failures = failures_after_a_change([usual, Costs { delay: ms(delay), ..usual }], groups, bytes);
+        assert_eq!(failures, 0, "{bytes} bytes in {groups} groups, with a delay of {delay} ms");
     }
 }
 

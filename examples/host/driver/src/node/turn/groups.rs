@@ -31,14 +31,14 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn new() -> Groups {
+    pub(crate) fn new(election_timeout: Duration) -> Groups {
         Groups {
             all: BTreeMap::new(),
             awake: BTreeSet::new(),
             due: Vec::new(),
             unusable: Vec::new(),
             queued_bytes: 0,
-            turns: Turns::new(),
+            turns: Turns::new(election_timeout),
             listening: 0,
         }
     }

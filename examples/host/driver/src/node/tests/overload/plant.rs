@@ -62,6 +62,8 @@ pub(super) struct Costs {
     pub(super) link_byte: Duration,
     /// Whether heartbeats wait behind entries.
     pub(super) has_one_lane: bool,
+    /// The election timeout that suits these links, in place of the default. Nodes read it when they start.
+    pub(super) election_ticks: Option<u32>,
 }
 
 pub(super) struct Plant {
@@ -134,6 +136,7 @@ impl Plant {
         let dir = self.files.0.path().join(node.to_string());
         let mut settings = NodeSettings::new(node as u64 + 1, dir, members);
         (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
+        settings.election_ticks = self.costs.election_ticks.unwrap_or(settings.election_ticks);
         settings.tuning.command_cost = Some(Duration::ZERO);
         settings
     }
