@@ -15,8 +15,11 @@ const COST: u64 = 4 * TICK;
 const TIMEOUT: u64 = 3 * SECOND;
 /// The time that a write may take once the load has been gone for that timeout.
 const NORMAL: u64 = COST + 4 * TICK;
-/// A node admits a write when in doubt, so the start of an overload may cost a few unknown outcomes.
-const MAX_UNKNOWN: u64 = 3;
+/// A node admits a write when in doubt, so the start of an overload may cost a timeout's work in unknown
+/// outcomes.
+const MAX_EARLY_UNKNOWN: u64 = TIMEOUT / COST;
+/// The limit for the writes that begin after the first timeout, when the node has measured its rate.
+const MAX_LATE_UNKNOWN: u64 = 3;
 
 /// Offers three times the capacity for this long, on these nodes in turn. Commands stay slow until the faults
 /// of their node end. Returns the calls that have ended meanwhile.
@@ -38,22 +41,27 @@ pub(super) fn judge(requests: &mut Requests<'_>, members: &[Place]) -> Check<Opt
     else {
         return Ok(None);
     };
-    let mut ended = offer(requests, &[at], 2 * TIMEOUT)?;
-    ended.extend(requests.wait(TIMEOUT)?);
-    let (mut succeeded, mut unknown) = (0, 0);
-    for (_, ended) in ended.into_iter().filter(|(node, _)| *node == at) {
-        match ended {
-            Ended::Write(.., Ok(_)) => succeeded += 1,
-            Ended::Write(.., Err(WriteError::Unknown(_))) => unknown += 1,
-            Ended::Write(.., Err(WriteError::Overloaded)) => requests.cluster.report.add(Mark::Overloaded),
-            Ended::Write(..) | Ended::Read(_) => {}
+    // The writes of the first half time out while the load lasts, and the others afterwards.
+    let phases = [offer(requests, &[at], 2 * TIMEOUT)?, requests.wait(TIMEOUT)?];
+    let (mut succeeded, mut early, mut late) = (0, 0, 0);
+    for (phase, unknown) in phases.into_iter().zip([&mut early, &mut late]) {
+        for (_, ended) in phase.into_iter().filter(|(node, _)| *node == at) {
+            match ended {
+                Ended::Write(.., Ok(_)) => succeeded += 1,
+                Ended::Write(.., Err(WriteError::Unknown(_))) => *unknown += 1,
+                Ended::Write(.., Err(WriteError::Overloaded)) => {
+                    requests.cluster.report.add(Mark::Overloaded)
+                }
+                Ended::Write(..) | Ended::Read(_) => {}
+            }
         }
     }
     requests.write_within(at, Duration::from_micros(TIMEOUT))?;
     let is_normal = requests.wait(NORMAL)?.iter().any(|(_, ended)| matches!(ended, Ended::Write(.., Ok(_))));
     requests.cluster.nodes.iter_mut().for_each(|node| node.command_cost = 0);
     let possible = 2 * TIMEOUT / COST;
-    if succeeded * 100 < possible * 85 || unknown > MAX_UNKNOWN {
+    if succeeded * 100 < possible * 85 || early > MAX_EARLY_UNKNOWN || late > MAX_LATE_UNKNOWN {
+        let unknown = early + late;
         let counts = format!("{succeeded} of {possible} possible writes succeed, and {unknown} are unknown");
         return Ok(Some(format!("{at} is overloaded: {counts}")));
     }
