@@ -59,10 +59,9 @@ pub(super) fn check(requests: &mut Requests<'_>) -> Check<Vec<Place>> {
                 waited / 1_000
             ));
         }
-        for (at, (has_written, has_read)) in open.iter().filter(|_| waited.is_multiple_of(RETRY_INTERVAL)) {
-            if !has_written {
-                requests.write(*at, 1, 0)?;
-            }
+        for (at, (_, has_read)) in open.iter().filter(|_| waited.is_multiple_of(RETRY_INTERVAL)) {
+            // Also after a success, which may predate the fault: health notices a stall by its writes.
+            requests.write(*at, 1, 0)?;
             if !has_read {
                 requests.read(*at, ReadMode::Quorum)?;
             }
