@@ -74,7 +74,7 @@ fn a_follower_says_that_a_snapshot_does_not_fit_until_it_does() {
         let value = "v".repeat(if number < 12 { VALUE.len() } else { 1 });
         cluster.nodes[leader].write(&format!("/kv/{number}"), &value);
     }
-    cluster.nodes[leader].wait_status("the log is compacted", |status| status["first"].as_u64() > Some(30));
+    cluster.nodes[leader].compact_beyond(30);
     cluster.nodes[small].limit_disk(DISK - 6);
     cluster.nodes[small].start();
     let node = &cluster.nodes[small];

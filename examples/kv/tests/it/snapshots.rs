@@ -18,7 +18,7 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     for number in 0..120 {
         cluster.nodes[leader].write(&format!("/kv/{number}"), "v");
     }
-    cluster.nodes[leader].wait_status("the log is compacted", |status| status["first"].as_u64() > Some(50));
+    cluster.nodes[leader].compact_beyond(50);
     for file in std::fs::read_dir(&cluster.nodes[leader].dir).unwrap() {
         let path = file.unwrap().path();
         if path.file_name().unwrap().to_string_lossy().starts_with("snapshot-") {
