@@ -58,7 +58,7 @@ impl Adding {
                 Effect::Learner => "It stays a learner until `raft-kv member remove`",
                 Effect::Unknown => return Err(self.give_up(why)),
             };
-            let advice = "Start the node with `raft-kv start`, then repeat the command";
+            let advice = "Start the node with `raft-kv start` unless it runs, then repeat the command";
             return Err(Exit::Unavailable(format!("{why}. {left}. {advice}")));
         }
         match &self.news {
