@@ -61,9 +61,10 @@ pub(super) fn judge(requests: &mut Requests<'_>, members: &[Place]) -> Check<Opt
     requests.cluster.nodes.iter_mut().for_each(|node| node.command_cost = 0);
     let possible = 2 * TIMEOUT / COST;
     if succeeded * 100 < possible * 85 || early > MAX_EARLY_UNKNOWN || late > MAX_LATE_UNKNOWN {
-        let unknown = early + late;
-        let counts = format!("{succeeded} of {possible} possible writes succeed, and {unknown} are unknown");
-        return Ok(Some(format!("{at} is overloaded: {counts}")));
+        return Ok(Some(format!(
+            "{at} is overloaded: {succeeded} of {possible} possible writes succeed, and {early} early and \
+             {late} late ones are unknown"
+        )));
     }
     Ok((!is_normal).then(|| format!("a write on {at} is still slow after an overload")))
 }
