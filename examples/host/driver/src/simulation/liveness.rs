@@ -6,11 +6,11 @@ use raft_core::ReadMode;
 
 use super::clients::Ended;
 use super::cluster::Group;
-use super::damage;
 use super::outcome::Check;
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{SECOND, TICK};
+use super::{damage, operator};
 
 /// The time within which everything must finish, in seconds.
 const PATIENCE: u64 = 60;
@@ -19,7 +19,8 @@ const PATIENCE: u64 = 60;
 const PAUSE: u64 = 4 * TICK;
 
 /// The time after which attempts become ten times as rare. If a command exceeds the limit of the log, a
-/// cluster applies only a few in a second, and the attempts alone would overload it.
+/// cluster applies only a few in a second, and the attempts alone would overload it. The operator
+/// doesn't intervene earlier.
 const HURRY: u64 = 10 * SECOND;
 
 /// The nodes that have served a client since the faults ended.
@@ -40,6 +41,9 @@ pub(super) fn check(requests: &mut Requests<'_>) -> Check {
         let waited = requests.cluster.now() - start;
         if waited > PATIENCE * SECOND {
             return Err(format!("{missing}, although all faults ended {PATIENCE} s ago"));
+        }
+        if waited >= HURRY {
+            operator::renew_former_founders(&mut requests.cluster)?;
         }
         for (id, ended) in requests.wait(if waited < HURRY { PAUSE } else { 10 * PAUSE })? {
             match ended {

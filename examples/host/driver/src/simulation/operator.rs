@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use raft_proto::NodeId;
+use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 
 use super::changes::{self, Asked};
 use super::cluster::Cluster;
+use super::damage;
 use super::outcome::Check;
 use super::place::Place;
 use super::settings::address;
@@ -134,6 +135,23 @@ impl Operator {
         let is_careful = setup.groups > 1 || setup.bad_machines;
         Ok(!is_careful || (cluster.settings.groups().all(has_enough) && !cluster.is_administered()))
     }
+}
+
+/// Gives a new directory to each learner that was removed from a new cluster before it learned that cluster's
+/// identity. The handshake can't tell such a node from one of another cluster, and health advises this remedy.
+pub(super) fn renew_former_founders(cluster: &mut Cluster<'_>) -> Check {
+    let leader = cluster.leader(0).and_then(|at| cluster.replica(at));
+    for id in leader.map(|it| it.conf_state().learners).unwrap_or_default() {
+        let removal = ConfChangeSingle { kind: ConfChangeKind::Remove, node: Some(id) };
+        let was_removed = cluster.groups[0].reference.changes.iter().any(|(_, change)| *change == removal);
+        let learner = cluster.replica(Place { id, group: 0 });
+        if was_removed && learner.is_some_and(|it| it.driver.founders().is_some()) {
+            cluster.crash(id)?;
+            damage::wipe(cluster, id)?;
+            cluster.start(id)?;
+        }
+    }
+    Ok(())
 }
 
 /// Transfers leadership to a replica.

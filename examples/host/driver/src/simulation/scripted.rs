@@ -17,7 +17,7 @@ use super::place::Place;
 use super::replica::Replica;
 use super::requests::Requests;
 pub(crate) use super::settings::Program;
-use super::settings::{QUICK, Settings, Setup};
+use super::settings::{QUICK, Remedy, Settings, Setup};
 use super::slots::Slot;
 use super::subject::hide_output;
 use super::typed::Functions;
@@ -75,6 +75,8 @@ pub(crate) struct Plan {
     /// The last group, which is the one under test.
     pub(crate) group: usize,
     pub(crate) takes_snapshots: bool,
+    /// Whether the nodes refuse peers of other clusters.
+    pub(crate) checks_peers: bool,
 }
 
 pub(crate) struct Cluster {
@@ -93,8 +95,9 @@ impl Cluster {
             view: Box::new(|sum: &Sum| sum.0),
             version: None,
         }));
-        // The nodes have only the remedies of their programs.
-        let setup = Setup { groups: plan.group + 1, bad_machines: true, disabled: u32::MAX };
+        // Apart from the handshake, the nodes have only the remedies of their programs.
+        let disabled = !(u32::from(plan.checks_peers) << Remedy::Handshake as u32);
+        let setup = Setup { groups: plan.group + 1, bad_machines: true, disabled };
         let mut settings = Settings::choose(setup, &mut Choices::new(&[]));
         (settings.seed, settings.tick, settings.leases) = (plan.seed, TICK, plan.leases);
         settings.first_chunk = 64 << 10;

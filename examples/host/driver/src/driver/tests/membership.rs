@@ -35,6 +35,31 @@ fn a_new_leader_does_not_take_a_removed_node_for_a_member() {
 }
 
 #[test]
+fn a_node_that_left_before_it_learned_the_identity_returns_with_a_new_directory() {
+    let mut cluster = Cluster::start(Plan { checks_peers: true, ..three(CURRENT) });
+    cluster.until(|it| it.leader().is_some_and(|leader| !it.driver(leader).raft.commit_index().is_zero()));
+    let leader = cluster.leader().unwrap();
+    let gone = leader % 3 + 1;
+    cluster.until(|it| it.driver(gone).founders().is_some());
+    cluster.kill(gone);
+    cluster.settle();
+    let removal = cluster.remove(leader, gone);
+    cluster.result_of(removal).unwrap();
+    // A running peer would remember its directory.
+    for other in cluster.voters().filter(|it| *it != gone) {
+        cluster.kill(other);
+        cluster.revive(other);
+    }
+    let leader = cluster.settle();
+    let addition = cluster.change(leader, ConfChangeV2::add_learner(id(gone)), true);
+    cluster.result_of(addition).unwrap();
+    cluster.revive(gone);
+    cluster.run(10 * SECOND);
+    assert!(cluster.driver(gone).founders().is_some(), "its old directory is refused");
+    cluster.assert_liveness();
+}
+
+#[test]
 fn a_leader_without_a_majority_confirms_no_member() {
     let (mut cluster, [leader, other, _]) = led(three(CURRENT));
     cluster.keep_voter(leader, other).unwrap();
