@@ -317,8 +317,8 @@ impl Node {
         wait_for(what, || self.status().filter(&is_met))
     }
 
-    /// Writes until the log begins after this index. A leader compacts only at a snapshot, and keeps the entries
-    /// of a killed peer for an election timeout, so no fixed number of writes is enough.
+    /// Writes until the log begins after this index. A leader compacts only at a snapshot, and keeps the
+    /// entries of a killed peer for an election timeout, so no fixed number of writes is enough.
     pub(crate) fn compact_beyond(&self, index: u64) {
         wait_until("the log is compacted", || {
             for _ in 0..10 {

@@ -138,7 +138,7 @@ impl Operator {
 }
 
 /// Gives a new directory to each learner that was removed from a new cluster before it learned that cluster's
-/// identity. The handshake can't tell such a node from one of another cluster, and health advises this remedy.
+/// identity. The handshake can't tell such a node from one of another cluster, so health advises this.
 pub(super) fn renew_former_founders(cluster: &mut Cluster<'_>) -> Check {
     let leader = cluster.leader(0).and_then(|at| cluster.replica(at));
     for id in leader.map(|it| it.conf_state().learners).unwrap_or_default() {
