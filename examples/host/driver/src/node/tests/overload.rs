@@ -238,6 +238,23 @@ fn many_groups_on_one_machine_keep_its_rate_and_take_turns() {
 }
 
 #[test]
+fn groups_that_hang_do_not_hold_up_another() {
+    let (mut plant, (sender, results)) = (Plant::of(slow_machines(), 1, 6), channel());
+    for group in (1..=5).map(GroupId) {
+        plant.stalls[0] = Some(ms(60_000));
+        (0..10).for_each(|_| plant.ask(0, Request::write("", drop).in_group(group)));
+        plant.run(ms(20));
+    }
+    plant.run(ms(3_000));
+    for _ in 0..50 {
+        let sender = sender.clone();
+        plant.ask(0, Request::write("", move |result| drop(sender.send(result))));
+        plant.run(STEP);
+    }
+    assert_eq!(results.try_iter().filter(Result::is_ok).count(), 50);
+}
+
+#[test]
 fn health_warns_while_a_node_refuses_all_writes() {
     let mut plant = Plant::of(slow_machines(), 1, 1);
     let warns_after = |plant: &mut Plant, steps| {

@@ -189,3 +189,16 @@ fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
         assert!(during.succeeded > 1_000 && during.refused + during.unknown == 0, "{seed}: {during:?}");
     }
 }
+
+/// Each write spends a good part of its timeout on the links, so the plan must leave a margin for the rest.
+#[test]
+fn an_overload_on_long_links_costs_few_unknown_outcomes() {
+    for (timeout, factor, apply, delay) in cases::among([(500, 5.0, 20, 37), (1_000, 1.2, 15, 75)]) {
+        let mut world = half_loaded(ms(timeout), Disturbance::Overload(factor), ms(20_000));
+        world.costs = Costs { apply: [ms(apply); 3], batch: ms(0), delay: ms(delay), ..world.costs };
+        (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
+        let Bills { during, served, .. } = trial::run(&world, false);
+        println!("{timeout} ms: {served} served, {during:?}");
+        assert!(ms(apply * served) >= world.length.mul_f64(MIN_RATE) && during.unknown * 15 < served);
+    }
+}
