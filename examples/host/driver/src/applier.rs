@@ -44,6 +44,7 @@ pub use mailbox::{Progress, SnapshotJob};
 use pairing::Start;
 pub use shared::Shared;
 use speed::Speed;
+pub(crate) use speed::full_batch;
 pub use stored::StoredSnapshot;
 
 /// The number of characters of a reason from `check` that a leader sends to a follower.

@@ -1,12 +1,12 @@
 //! Measures the time that a sync or a batch of commands takes however little it holds.
 //!
 //! Fewer writes in flight can't save that time, so admission must not mistake it for a backlog. A stage sees
-//! the writes of all nodes, so this needs no write to be alone.
+//! the writes of all nodes, so the other nodes' load doesn't disturb this measurement.
 
 use std::time::Duration;
 
-/// The bytes that are no backlog: even a link or a disk of 50 kB/s passes them in a third of a second.
-pub(crate) const FEW_BYTES: usize = 16 << 10;
+/// The entries that are no backlog, because each of three nodes may always have one in flight.
+const SMALL: usize = 3;
 /// The factor by which two sizes must differ, so that the difference in time is more than jitter.
 const RATIO: usize = 4;
 
@@ -25,16 +25,16 @@ fn extrapolate(first: Batch, second: Batch) -> Option<Duration> {
     })
 }
 
-/// The fixed time of a stage in which a batch up to the size `SMALL` is no backlog.
+/// The fixed time of a stage. The size of a batch is its number of entries.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct FixedTime<const SMALL: usize> {
+pub(crate) struct FixedTime {
     time: Duration,
     previous: Batch,
     /// The batch that has last set the time. It shows a size that changes little by little.
     measured: Batch,
 }
 
-impl<const SMALL: usize> FixedTime<SMALL> {
+impl FixedTime {
     pub(crate) fn get(&self) -> Duration {
         self.time
     }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     /// Returns the fixed microseconds after batches of these sizes, on a stage with these costs.
-    fn after(stage: &mut FixedTime<3>, sizes: &[usize], (fixed, each): (usize, usize)) -> usize {
+    fn after(stage: &mut FixedTime, sizes: &[usize], (fixed, each): (usize, usize)) -> usize {
         for size in sizes {
             stage.on_batch(*size, Duration::from_micros((fixed + each * size) as u64));
         }

@@ -9,8 +9,11 @@ const MIN_BATCH: Duration = Duration::from_millis(50);
 const MAX_BATCH: Duration = Duration::from_millis(500);
 /// The work that the average covers. It is a few batches, so that the estimate is recent.
 const AVERAGED: Duration = Duration::from_millis(100);
-/// The commands that are no backlog, because each of three nodes may always have one in flight.
-const FEW_COMMANDS: usize = 3;
+
+/// Returns the time for the commands of a batch, beside which its `overhead` matters little.
+pub(crate) fn full_batch(overhead: Duration) -> Duration {
+    overhead.saturating_mul(10).min(MAX_BATCH)
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Speed {
@@ -21,7 +24,7 @@ pub(super) struct Speed {
     total: Duration,
     /// The part of it that no command took, such as the wait for readers and a database's commit.
     overhead: Duration,
-    fixed: FixedTime<FEW_COMMANDS>,
+    fixed: FixedTime,
 }
 
 impl Speed {
@@ -42,7 +45,7 @@ impl Speed {
 
     /// Returns the time for the commands of the next batch.
     pub(super) fn limit(&self) -> Duration {
-        self.overhead.saturating_mul(10).clamp(MIN_BATCH, MAX_BATCH)
+        full_batch(self.overhead).max(MIN_BATCH)
     }
 
     /// Notes a batch whose commands have `spent` this part of its `total` time.

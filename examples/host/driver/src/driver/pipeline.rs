@@ -40,10 +40,7 @@ pub(crate) struct Pipeline {
     /// The last index of a write of this node, the last of its log, and the progress of that log.
     pub(crate) last_own: Index,
     pub(crate) last: Index,
-    pub(crate) commit: Index,
     pub(crate) applied: Index,
-    /// The forwarded commands that wait before the leader's log. A follower knows them from a report.
-    pub(crate) before_log: usize,
     /// The time in the last [`ask_for_echo`](Driver::ask_for_echo) that a majority has confirmed.
     pub(crate) echo: Duration,
     /// The times for a write's syncs and for its batch, however few writes are in flight.
@@ -67,11 +64,6 @@ impl Pipeline {
     /// Returns the number of entries in this node's log that aren't applied.
     pub(crate) fn unapplied(&self) -> usize {
         self.last.since(self.applied) as usize
-    }
-
-    /// Returns whether more forwarded commands wait on the leader than one for each other member.
-    pub(crate) fn waits_on_leader(&self) -> bool {
-        self.before_log >= self.members.max(1)
     }
 
     /// Returns the machine's time for this many commands.
@@ -106,9 +98,7 @@ impl<M, S: Storage> Driver<M, S> {
             answered,
             last_own: self.delivery.last_own().index,
             last: self.raft.inspect().last_index(),
-            commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
-            before_log: report.map_or(self.screening.commands(), |report| report.backlog),
             echo: self.timing.echo,
             fixed_sync: self.timing.sync,
             fixed_batch: self.machine.fixed_time(),
@@ -136,7 +126,7 @@ impl<M, S: Storage> Driver<M, S> {
         times.sort_unstable();
         let of_majority = times.get(voters.len() / 2).copied().unwrap_or_default();
         self.timing.own_sync_ms = own;
-        self.timing.sync = Duration::from_millis(own.max(of_majority).into());
+        self.timing.sync = time.max(Duration::from_millis(of_majority.into()));
     }
 
     pub(super) fn note_echoes(&mut self, ready: &Ready) {

@@ -97,7 +97,6 @@ impl<M, S: Storage> Driver<M, S> {
             lagging: self.machine_health.is_lagging(now, period),
             command_cost: Some(self.machine.cost()).filter(|cost| !cost.is_zero()),
             needs_pause: self.needs_pause(),
-            backlog: self.screening.commands(),
             fixed_sync_ms: self.timing.own_sync_ms,
             priority: self.leadership.priority(),
             requested_term: self.transfers.requested_term(),

@@ -6,20 +6,16 @@
 //!                └──► Overloaded
 //! ```
 //!
-//! Writes leave their group's queue in order. The first one waits only if there is evidence that it would be
-//! late, or would stay in flight for [too long](Turns::longest_plan):
+//! Writes leave their group's queue in order. The first one waits only if it would stay in flight for too
+//! long: by the group's [meter], or by that of the whole node, whose groups then take [turns]. Both meters
+//! compare with the usual time of a write, which follows from the [round trip](round_trip) and the [fixed
+//! time](crate::fixed_time) of syncs and batches.
 //!
-//! - the group's last writes took long, by its [meter];
-//! - those of the whole node did, by a second meter. The groups then take [turns];
-//! - or the commands before it will take long, at the machine's recent cost. This also sees a burst at once.
+//! No estimate holds back a write while nothing is in flight and the log is applied, so each is corrected.
+//! No estimate refuses a write. But a write that has waited until its time ran out shows more than a burst.
+//! Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload ends.
 //!
-//! None of these holds back a write while nothing is in flight and the log is applied. So each estimate is
-//! corrected. No estimate refuses a write. But a write that has waited until its time ran out shows more than
-//! a burst. Further writes then [wait only a part of their time](meter::Meter::sheds), until the overload
-//! ends.
-//!
-//! The [round trip of a read](round_trip) tells a slower link from a backlog. The [fixed
-//! time](crate::fixed_time) of syncs and batches does so for disks and machines.
+//! "How a node decides" in `NODE.md` has the rules on one page.
 
 mod flights;
 mod meter;
@@ -28,13 +24,14 @@ pub(crate) mod share;
 mod turns;
 
 use std::collections::VecDeque;
+use std::ops::Add;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 pub(super) use self::flights::Amount;
 use self::flights::{Flight, Flights};
-use self::meter::{Meter, max_time};
+use self::meter::{Ahead, Meter, Times};
 use self::round_trip::RoundTrip;
 use self::share::OVERHEAD;
 use self::turns::GroupLoad;
@@ -47,11 +44,11 @@ use crate::request::write::WriteError;
 
 /// The room for urgent writes beyond the group's limit. It holds the renewals of thousands of leases.
 const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
-/// The number of flights into which writes are split while others wait. The room then returns bit by bit, and
-/// the links, disks and machines work at the same time.
+/// The number of flights into which writes are split while others wait. Each has a turn and so a message of
+/// its own. The room then returns bit by bit, and the links, disks and machines work at the same time.
 const FLIGHTS: usize = 4;
-/// The multiple of the [usual limit](max_time) after which a write may be lost, or stuck for a
-/// reason of its own.
+/// The multiple of the [longest plan](Times::longest) after which a write may be lost, or stuck for a reason of
+/// its own.
 const STUCK_FACTOR: u32 = 3;
 /// The bytes of an entry besides its command.
 const HEADER: usize = 32;
@@ -77,17 +74,10 @@ pub(super) fn refuse(attempt: Attempt, error: WriteError) {
     attempt.write.answer.fail(error);
 }
 
-/// The next step for the writes that have left the queue.
-pub(super) enum Admitted {
-    Submit(Vec<Attempt>),
-    /// Have the applier check these commands, and call [`Admission::on_checked`].
-    Check(Vec<Bytes>),
-}
-
 /// The reason why a write waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obstacle {
-    /// An earlier write is being checked, or the log has no room.
+    /// An earlier write isn't submitted yet, or the log has no room.
     Closed,
     Node,
     Group,
@@ -98,16 +88,21 @@ pub(crate) struct Admission {
     /// The urgent writes, and the others.
     queues: [VecDeque<Queued>; 2],
     bytes: usize,
-    /// The admitted writes that wait for a check. Later ones don't overtake them.
-    checking: Vec<Attempt>,
-    /// The writes that were admitted last.
+    /// The admitted writes that aren't submitted yet. Later ones don't overtake them.
+    pending: Vec<Attempt>,
+    /// Whether they wait for their check, and how many of them form one flight afterwards.
+    is_checking: bool,
+    flight_size: usize,
+    /// Their amount, and the start of the writes that were admitted last.
     admitted: Flight,
     pruned_at: Duration,
     flights: Flights,
     meter: Meter,
     round_trip: RoundTrip,
-    /// The fixed time at the last look at the pipeline.
-    fixed_time: Duration,
+    /// The times at the last look at the pipeline.
+    times: Times,
+    /// The entries of all nodes that were applied while the last write was in flight.
+    backlog: usize,
     /// The group's part of the node's load.
     part: GroupLoad,
     /// The time of the last look at the pipeline, unless the machine's progress causes the next.
@@ -122,13 +117,16 @@ impl Admission {
             group,
             queues: Default::default(),
             bytes: 0,
-            checking: Vec::new(),
+            pending: Vec::new(),
+            is_checking: false,
+            flight_size: 0,
             admitted: Flight::default(),
             pruned_at: Duration::ZERO,
             flights: Flights::default(),
             meter: Meter::default(),
             round_trip: RoundTrip::default(),
-            fixed_time: Duration::ZERO,
+            times: Times::default(),
+            backlog: 0,
             part: GroupLoad::default(),
             unwatched_since: None,
             awaits_turn: false,
@@ -136,7 +134,7 @@ impl Admission {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.queued() + self.checking.len()
+        self.queued() + self.pending.len()
     }
 
     pub(super) fn queued(&self) -> usize {
@@ -149,7 +147,7 @@ impl Admission {
     }
 
     pub(super) fn is_checking(&self) -> bool {
-        !self.checking.is_empty()
+        self.is_checking
     }
 
     /// Returns whether a check is in progress, and has not turned out to be slow.
@@ -173,90 +171,71 @@ impl Admission {
 
     /// Notes the progress of the writes in flight.
     pub(super) fn observe(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
-        self.follow_delays(pipeline, turns, now);
-        self.flights.follow(pipeline, self.stuck_before(turns, now));
+        self.round_trip.on_echo(pipeline.echo, turns.max_round_trip, now);
+        self.flights.follow(pipeline, self.stuck_before(now));
         // Waking up for each batch would cost a thread switch. When in doubt, one batch was enough.
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
-            // A base that includes a backlog would allow for a longer backlog, and so on.
-            let was_alone = flight.began_alone && !pipeline.waits_on_leader();
-            self.meter.on_finished(flight.amount.writes, flight.in_group, was_alone, end);
-            turns.meter.on_finished(flight.amount.writes, flight.in_node, was_alone, end);
+            self.meter.on_finished(flight.amount.writes, flight.in_group, end);
+            turns.meter.on_finished(flight.amount.writes, flight.in_node, end);
             let latency = end.saturating_sub(flight.in_group.at);
             self.round_trip.on_finished(latency);
-            turns.round_trip = turns.round_trip.min(latency);
+            // A share of a backlog that has made this node lag would make it lag again, once it is idle.
+            let lags = self.meter.lags(self.times, now);
+            self.backlog = if lags { 0 } else { pipeline.applied.since(flight.applied) as usize };
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
             if flight.deadline < end && waited > latency {
                 self.on_timeout(waited, turns, now);
             }
         }
+        let commit = self.round_trip.time() + pipeline.fixed_sync;
+        self.times = Times::new(commit, pipeline.fixed_batch, pipeline.cost_of(1), turns.busy_groups());
         self.update_load(turns, now);
-        self.meter.advance(!self.part.is_busy, now);
-        turns.advance(now);
-    }
-
-    /// Notes the times that fewer writes in flight wouldn't save.
-    fn follow_delays(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
-        self.fixed_time = pipeline.fixed_sync + pipeline.fixed_batch;
-        // The entries of other nodes are assumed to be as large as this node's.
-        let size = self.admitted.amount.bytes / self.admitted.amount.writes.max(1);
-        let bytes = size.saturating_mul(pipeline.last.since(pipeline.commit) as usize).max(turns.bytes());
-        if self.round_trip.on_echo(pipeline.echo, bytes, turns.max_round_trip, now) {
-            turns.round_trip = self.round_trip.time();
+        self.meter.advance(!self.part.is_busy, self.times, now);
+        turns.advance(self.times, now);
+        if self.is_idle() {
+            self.backlog = 0;
         }
     }
 
     /// Returns whether to measure the round trip now, because it may be the reason why a write waits.
-    pub(super) fn take_read(&mut self, turns: &Turns, now: Duration) -> bool {
-        (self.meter.is_full || turns.is_next(self.group)) && self.round_trip.take_due(now)
-    }
-
-    /// Returns the least time of a write, by the evidence that needs no write to be alone.
-    fn delay(&self, turns: &Turns) -> Duration {
-        self.round_trip.time().max(turns.round_trip) + self.fixed_time
-    }
-
-    /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.
-    fn base(&self, turns: &Turns) -> Duration {
-        self.meter.base().max(turns.meter.base()).max(self.delay(turns))
+    pub(super) fn take_read(&mut self, now: Duration) -> bool {
+        (self.meter.is_full || self.awaits_turn) && self.round_trip.take_due(now)
     }
 
     /// Returns the time before which a write must have begun to count as stuck.
-    fn stuck_before(&self, turns: &Turns, now: Duration) -> Duration {
-        now.saturating_sub(max_time(self.base(turns)) * STUCK_FACTOR)
+    fn stuck_before(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.times.longest * STUCK_FACTOR)
     }
 
     /// Returns the writes in flight.
     fn load(&self) -> Amount {
-        if self.is_checking() { self.flights.load() + self.admitted.amount } else { self.flights.load() }
+        self.flights.load() + self.admitted.amount
     }
 
     /// Tells the node what is in flight. A group that is stuck leaves the room to the others.
     fn update_load(&mut self, turns: &mut Turns, now: Duration) {
         let load = self.load();
         let oldest = self.flights.oldest().unwrap_or(self.admitted.in_group.at);
-        let is_stuck = oldest < self.stuck_before(turns, now);
-        let part = GroupLoad {
-            is_busy: load.writes > 0,
-            writes: if is_stuck { 0 } else { load.writes },
-            bytes: load.bytes,
-        };
+        let writes = if oldest < self.stuck_before(now) { 0 } else { load.writes };
+        let part = GroupLoad { is_busy: load.writes > 0, writes };
         turns.on_load(self.part, part);
         self.part = part;
     }
 
-    /// Refuses the writes that have waited too long, and returns those that may begin.
+    /// Refuses the writes that have waited too long, and admits those that may begin. Returns the commands
+    /// that the applier must check first, for [`on_checked`](Admission::on_checked).
     pub(super) fn admit(
         &mut self,
         pipeline: &Pipeline,
         turns: &mut Turns,
         now: Duration,
-    ) -> Option<Admitted> {
+    ) -> Option<Vec<Bytes>> {
         let mut admitted = Vec::new();
         let mut sum = Amount::ZERO;
         let mut obstacle = None;
-        let (mut arrived, mut deadline) = (now, now);
+        let mut arrived = now;
         for queue in 0..self.queues.len() {
             obstacle = loop {
                 let Some(first) = self.queues[queue].pop_front() else { break None };
@@ -279,7 +258,7 @@ impl Admission {
                     refuse(first.attempt, error);
                 } else {
                     sum = sum + amount(&first.attempt);
-                    (arrived, deadline) = (first.arrived, first.attempt.deadline);
+                    arrived = first.arrived;
                     if admitted.is_empty() && !self.meter.is_limiting() && !turns.is_limiting() {
                         admitted.reserve(self.queued() + 1);
                     }
@@ -296,23 +275,20 @@ impl Admission {
         }
 
         turns.on_admitted(now);
-        // However much the nodes hold back, each may have one write in the log.
-        let has_backlog = pipeline.unapplied() >= pipeline.members || pipeline.waits_on_leader();
         self.admitted = Flight {
             amount: sum,
             arrived,
-            deadline,
-            began_alone: turns.is_idle() && sum.writes == 1 && !has_backlog,
+            deadline: Duration::MAX,
+            applied: pipeline.applied,
             in_group: self.meter.start(now),
             in_node: turns.meter.start(now),
         };
         let unchecked = Vec::from_iter(admitted.iter().filter_map(|it| it.unchecked.clone()));
-        if unchecked.is_empty() {
-            return Some(Admitted::Submit(admitted));
-        }
-        self.checking = admitted;
+        let flights = if self.meter.is_limiting() { FLIGHTS } else { 1 };
+        (self.pending, self.is_checking) = (admitted, !unchecked.is_empty());
+        self.flight_size = sum.writes.div_ceil(flights);
         self.update_load(turns, now);
-        Some(Admitted::Check(unchecked))
+        self.is_checking.then_some(unchecked)
     }
 
     /// Returns whether a write has waited too long.
@@ -346,7 +322,7 @@ impl Admission {
     ) -> Option<Obstacle> {
         let is_urgent = attempt.is_urgent;
         let load = self.load() + admitted;
-        if self.is_checking() {
+        if !self.pending.is_empty() {
             return Some(Obstacle::Closed);
         }
         if naive::is_on() || (is_urgent && load.is_below(URGENT)) {
@@ -357,25 +333,18 @@ impl Admission {
             return Some(Obstacle::Closed);
         }
         let left = attempt.deadline.saturating_sub(now);
-        let batch = pipeline.fixed_batch;
-        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.delay(turns), batch, now) {
+        if !is_urgent && admitted.writes >= turns.room(self.group, left, self.times, now) {
             return Some(Obstacle::Node);
         }
 
-        // The base may be from a time when commands were cheaper.
-        let base = self.base(turns).max(pipeline.cost_of(1));
-        let longest = turns.longest_plan(base, batch);
-        let ahead = load.writes.max(pipeline.unapplied() + admitted.writes);
-        // Each node may fill its share of the backlog, or the leader, which sees room first, would take all.
-        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.members)) <= longest;
-        let is_in_time = ahead == 0 || pipeline.cost_of(ahead + 1) <= self.meter.allowance(left);
-        // The rate counts only this node's writes. So a small part of the backlog would stay small, and the
-        // newer writes of other nodes would overtake those that wait here.
-        let backlog = pipeline.unapplied().saturating_add(pipeline.before_log);
-        let is_below_share = (load.writes + 1) * pipeline.members <= backlog;
-        let has_room = load.writes < self.meter.limit(left, base, longest, now)
-            || (is_below_share && self.meter.grants_share(left, longest, now));
-        let fits = has_share && is_in_time && has_room;
+        let commands = load.writes.max(pipeline.unapplied() + admitted.writes);
+        let ahead = Ahead {
+            writes: load.writes,
+            // Rounding down lets the backlog shrink, even while all nodes have their shares.
+            share: self.backlog.max(pipeline.unapplied()).saturating_sub(1) / pipeline.members.max(1),
+            work: if commands == 0 { Duration::ZERO } else { pipeline.cost_of(commands + 1) },
+        };
+        let fits = self.meter.admits(ahead, left, self.times, now);
         if fits || (is_urgent && load.writes == 0) { None } else { Some(Obstacle::Group) }
     }
 
@@ -396,38 +365,53 @@ impl Admission {
         }
     }
 
-    /// Takes the result for each command of the last check. Returns the writes to submit.
+    /// Takes the result for each command of the last check.
     pub(super) fn on_checked(
         &mut self,
         results: Vec<Result<(), WriteError>>,
         turns: &mut Turns,
         now: Duration,
-    ) -> Vec<Attempt> {
-        let (mut results, mut passed) = (results.into_iter(), Vec::with_capacity(self.checking.len()));
-        for mut attempt in std::mem::take(&mut self.checking) {
+    ) {
+        let (mut results, mut passed) = (results.into_iter(), Vec::with_capacity(self.pending.len()));
+        for mut attempt in std::mem::take(&mut self.pending) {
             match attempt.unchecked.take().and_then(|_| results.next()) {
-                Some(Err(error)) => refuse(attempt, error),
+                Some(Err(error)) => {
+                    self.admitted.amount = self.admitted.amount - amount(&attempt);
+                    refuse(attempt, error)
+                }
                 Some(Ok(())) | None => passed.push(attempt),
             }
         }
+        (self.pending, self.is_checking) = (passed, false);
         self.update_load(turns, now);
-        passed
     }
 
-    /// Returns how many of so many admitted writes form one flight.
-    pub(super) fn flight_size(&self, writes: usize) -> usize {
-        if self.meter.is_limiting() { writes.div_ceil(FLIGHTS) } else { writes }
+    /// Returns whether admitted writes only wait for the next turn.
+    pub(crate) fn has_flight(&self) -> bool {
+        !self.is_checking && !self.pending.is_empty()
     }
 
-    /// Notes that admitted writes have changed the pipeline from its first state to the second.
+    /// Returns the writes to submit in this turn. Call [`on_submitted`](Admission::on_submitted) for them.
+    pub(super) fn take_flight(&mut self) -> Option<Vec<Attempt>> {
+        if !self.has_flight() {
+            return None;
+        }
+        let rest = self.pending.split_off(self.flight_size.min(self.pending.len()));
+        self.admitted.amount = rest.iter().map(amount).fold(Amount::ZERO, Amount::add);
+        Some(std::mem::replace(&mut self.pending, rest))
+    }
+
+    /// Notes that writes with this earliest `deadline` have changed the pipeline from its first state to the
+    /// second.
     pub(super) fn on_submitted(
         &mut self,
         amount: Amount,
+        deadline: Duration,
         [before, after]: [&Pipeline; 2],
         turns: &mut Turns,
         now: Duration,
     ) {
-        self.flights.push(Flight { amount, ..self.admitted }, before, after);
+        self.flights.push(Flight { amount, deadline, ..self.admitted }, before, after);
         self.update_load(turns, now);
     }
 

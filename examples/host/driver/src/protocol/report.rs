@@ -67,9 +67,6 @@ pub struct Report {
     /// From a leader: whether the followers must hold their writes, because its log has no room.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) needs_pause: bool,
-    /// From a leader: the number of forwarded commands that wait before its log.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) backlog: usize,
     /// The milliseconds of a sync without a backlog, if the disk is slow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) fixed_sync_ms: u32,

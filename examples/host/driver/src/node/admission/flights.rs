@@ -49,11 +49,11 @@ impl Sub for Amount {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flight {
     pub(super) amount: Amount,
-    /// The times at which the last of them has entered the queue, and times out.
+    /// The time at which the last of them has entered the queue, and the earliest deadline.
     pub(super) arrived: Duration,
     pub(super) deadline: Duration,
-    /// Whether it is a single write that had no backlog before it.
-    pub(super) began_alone: bool,
+    /// The index that was applied at their start.
+    pub(super) applied: Index,
     /// Their start by the group's meter, and by the node's.
     pub(super) in_group: Checkpoint,
     pub(super) in_node: Checkpoint,

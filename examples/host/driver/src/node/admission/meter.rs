@@ -1,19 +1,56 @@
-//! Decides how many writes may be in flight, by the rate at which the last writes have finished.
+//! Decides whether one more write fits in flight.
 //!
-//! If 40 writes have finished in 0.2 s, then 120 will take 0.6 s (Little's law). That holds for a slow
+//! If 40 writes have finished in 0.2 s, then 100 will take 0.5 s (Little's law). That holds for a slow
 //! machine, disk or link alike, and includes the work of other nodes. But it is wrong for a mere delay, such
-//! as a long link. So the limit applies only once a write takes clearly longer than usual.
+//! as a long link. So the rate counts only once a write takes clearly longer than usual.
+//!
+//! Here, `left` is the remaining time of a write.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-/// The time for which admitted writes may wait for each other. A read or an urgent write waits as long. It
-/// covers the longest batch of commands, so that the next batch is ready when one ends.
+use crate::applier::full_batch;
+
+/// The time for which admitted writes may wait for each other. A read or an urgent write waits as long.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(500);
-/// The delay that shows no backlog yet, because a busy machine or a sync causes it now and then.
-const JITTER: Duration = Duration::from_millis(100);
+/// The delay that shows no backlog yet, because a busy machine causes it now and then.
+const JITTER: Duration = Duration::from_millis(50);
+/// The delay from which a node lags behind the others, so that its share would only cause unknown outcomes.
+const MAX_LAG: Duration = Duration::from_secs(1);
+
+/// The times in flight with which a meter compares.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Times {
+    /// The time without a backlog.
+    pub(super) usual: Duration,
+    /// The plan of a write that has plenty of time left.
+    pub(super) longest: Duration,
+}
+
+impl Times {
+    /// Takes the delays that fewer writes wouldn't save: the time until a write is committed, the fixed time
+    /// of a batch, and the cost of a command.
+    pub(super) fn new(commit: Duration, batch: Duration, cost: Duration, busy_groups: usize) -> Times {
+        // A write can just miss a sync. A forwarded one can also just miss a batch at its own node's check,
+        // at the leader's check, and at `apply`.
+        let usual = (2 * commit + 3 * batch).max(2 * cost);
+        // The groups may share a thread or a database, and smaller batches would waste its time.
+        let other_groups = 3 * batch * busy_groups.saturating_sub(1) as u32;
+        Times { usual, longest: usual + MAX_DELAY + full_batch(batch) + other_groups }
+    }
+}
+
+/// What a write would find before it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ahead {
+    /// This node's writes in flight, and the number that would be its share of the backlog.
+    pub(super) writes: usize,
+    pub(super) share: usize,
+    /// The machine's time for the unapplied commands and the new one, or zero if there are none before it.
+    pub(super) work: Duration,
+}
 
 /// The state of a meter when writes began.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,50 +71,33 @@ pub(super) struct Meter {
     moved_at: Duration,
     /// The writes that finished while the last one was in flight, and the time that they took.
     rate: Option<(u64, Duration)>,
-    /// The time of the last write, and whether nothing has been in flight since.
+    /// The time of the last write, or zero if nothing has been in flight since.
     latency: Duration,
-    was_idle: bool,
-    /// The time of a write without a backlog: the shortest since one was alone.
-    base: Duration,
     overload: Option<Overload>,
 }
 
 /// The state after a write has run out of time, which shows that the load is more than a burst.
 #[derive(Clone, Copy, Debug)]
 struct Overload {
-    /// The longest wait of such a write, and the time of the last refusal.
+    /// The longest wait of such a write, and the time at which the last one failed.
     futile_wait: Duration,
-    refused_at: Duration,
+    failed_at: Duration,
 }
 
 impl Meter {
-    /// Returns the meter of a node, which assumes a slow disk or a long link until a write shows otherwise.
-    pub(super) fn of_node() -> Meter {
-        Meter { base: MAX_DELAY, ..Meter::default() }
-    }
-
-    pub(super) fn base(&self) -> Duration {
-        self.base
-    }
-
-    pub(super) fn has_rate(&self) -> bool {
-        self.rate.is_some()
-    }
-
     /// Returns whether the limit holds however quick the last write was.
     pub(super) fn is_limiting(&self) -> bool {
         self.is_full || self.overload.is_some()
     }
 
     /// Forgets what is outdated. `is_idle` says that no write is in flight.
-    pub(super) fn advance(&mut self, is_idle: bool, now: Duration) {
+    pub(super) fn advance(&mut self, is_idle: bool, times: Times, now: Duration) {
         if is_idle {
-            self.moved_at = now;
-            self.was_idle = true;
+            (self.moved_at, self.latency) = (now, Duration::ZERO);
         }
         // A slight overload lets the queue run empty now and then. But with a longer memory, each burst that
         // is cut short would cut short the next.
-        if !self.is_full && self.overload.is_some_and(|it| now - it.refused_at > max_time(self.base)) {
+        if !self.is_full && self.overload.is_some_and(|it| now - it.failed_at > times.longest) {
             self.overload = None;
         }
     }
@@ -86,62 +106,60 @@ impl Meter {
         Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at }
     }
 
-    /// Notes that writes were applied at the time `end`, which may have passed. `was_alone` says that it was
-    /// a single write, which has met no backlog.
-    pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, was_alone: bool, end: Duration) {
+    /// Notes that writes were applied at the time `end`, which may have passed.
+    pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, end: Duration) {
         self.finished += writes as u64;
         self.moved_at = self.moved_at.max(end);
         self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));
-        (self.latency, self.was_idle) = (end.saturating_sub(start.at), false);
-        self.base = if was_alone { self.latency } else { self.base.min(self.latency) };
+        self.latency = end.saturating_sub(start.at);
     }
 
     /// Notes that a write has waited this long in vain: it was refused, or has finished too late.
     pub(super) fn on_timeout(&mut self, waited: Duration, now: Duration) {
         let futile_wait = self.overload.map_or(waited, |it| it.futile_wait.max(waited));
-        self.overload = Some(Overload { futile_wait, refused_at: now });
+        self.overload = Some(Overload { futile_wait, failed_at: now });
     }
 
-    /// Returns the part of its time `left` that a write may be expected to need. Under overload, another
-    /// write can take its place, so a margin costs nothing.
-    pub(super) fn allowance(&self, left: Duration) -> Duration {
-        if self.overload.is_some() { left / 2 } else { left }
-    }
-
-    /// Returns the time of the last write, or the time without progress if that is longer. Idleness outdates
-    /// the write.
-    fn delay(&self, now: Duration) -> Duration {
-        let silence = now - self.moved_at;
-        if self.was_idle { silence } else { silence.max(self.latency) }
-    }
-
-    /// Returns the number of writes in flight at which a write with this time `left` must wait. It is above
-    /// zero. The time in flight should stay below `longest`, whatever the deadline.
-    pub(super) fn limit(&self, left: Duration, base: Duration, longest: Duration, now: Duration) -> usize {
-        let silence = now - self.moved_at;
-        if !self.is_limiting() && self.delay(now) <= 2 * base + JITTER {
-            return usize::MAX;
-        }
-        // A write may just miss a batch at `apply`, and at each of two checks. Fewer writes in flight
-        // wouldn't save that time.
-        let least = if self.overload.is_some() { left.min(4 * base) } else { 4 * base };
-        let target = least.max(left / 2).min(longest);
-        let fitting = match self.rate {
-            Some((writes, time)) => (writes as f64 * target.div_duration_f64(time.max(silence))) as usize,
-            None if silence < target => usize::MAX,
-            None => 0,
+    /// Returns whether a write may begin. If nothing is ahead, it may.
+    pub(super) fn admits(&self, ahead: Ahead, left: Duration, times: Times, now: Duration) -> bool {
+        let fits_plan = ahead.work <= self.plan(left, times) && ahead.writes < self.limit(left, times, now);
+        // The leader sees room first, and would take all of it.
+        let has_share = || {
+            let is_in_time = ahead.work.max(self.delay(now)) <= self.budget(left, times);
+            ahead.writes < ahead.share && is_in_time && !self.lags(times, now)
         };
-        // One more write lets the shares of the nodes even out. But while writes stay too slow, the limit
-        // must fall until one is alone, and measures the base again.
-        if self.latency <= target { fitting.saturating_add(1) } else { fitting.max(1) }
+        fits_plan || has_share()
     }
 
-    /// Returns whether a write with this time `left` may exceed the limit to fill its node's share of the
-    /// backlog. On a node that lags, or with little time under overload, that would only cause
-    /// unknown outcomes.
-    pub(super) fn grants_share(&self, left: Duration, longest: Duration, now: Duration) -> bool {
-        let lagging = 2 * longest;
-        self.delay(now) <= lagging.min(left) && (self.overload.is_none() || lagging <= left)
+    /// Returns whether writes take so long that this node gets no share.
+    pub(super) fn lags(&self, times: Times, now: Duration) -> bool {
+        self.delay(now) > times.usual + MAX_LAG
+    }
+
+    /// Returns the number of writes in flight at which the next must wait, by the rate. It is above zero.
+    pub(super) fn limit(&self, left: Duration, times: Times, now: Duration) -> usize {
+        let shows_backlog = self.is_limiting() || self.delay(now) > times.usual + JITTER;
+        let Some((writes, time)) = self.rate.filter(|_| shows_backlog) else { return usize::MAX };
+        let (plan, time) = (self.plan(left, times), time.max(now - self.moved_at));
+        let fitting = (writes as f64 * plan.div_duration_f64(time)) as usize;
+        // Rounding down must not keep the limit low while the writes meet their plan.
+        fitting.saturating_add(usize::from(time <= plan)).max(1)
+    }
+
+    /// Returns the time in flight for which a write is admitted.
+    fn plan(&self, left: Duration, times: Times) -> Duration {
+        self.budget(left, times).min(times.longest)
+    }
+
+    /// Returns the time that a write can afford. Under overload, another write can take its place, so a
+    /// margin costs nothing. But a queue only drains if the writes may take well over their usual time.
+    fn budget(&self, left: Duration, times: Times) -> Duration {
+        if self.overload.is_some() { (2 * times.usual).clamp(left / 2, left) } else { left }
+    }
+
+    /// Returns the time of the last write, or the time without progress if that is longer.
+    fn delay(&self, now: Duration) -> Duration {
+        self.latency.max(now - self.moved_at)
     }
 
     /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than
@@ -149,9 +167,4 @@ impl Meter {
     pub(super) fn sheds(&self, waited: Duration, left: Duration) -> bool {
         self.overload.is_some_and(|it| left < it.futile_wait) && left < 3 * waited
     }
-}
-
-/// Returns the time in flight that leaves the usual margin above a `base`.
-pub(super) fn max_time(base: Duration) -> Duration {
-    2 * base + MAX_DELAY
 }

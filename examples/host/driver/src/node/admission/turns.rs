@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::meter::{Meter, max_time};
+use super::meter::{Meter, Times};
 use crate::disk::GroupId;
 
 /// The number of groups with writes in flight from which a delay counts as the node's. With fewer, one slow
@@ -18,19 +18,14 @@ pub(super) struct GroupLoad {
     pub(super) is_busy: bool,
     /// Its writes in flight, unless they are stuck.
     pub(super) writes: usize,
-    /// Its bytes in flight.
-    pub(super) bytes: usize,
 }
 
 pub(crate) struct Turns {
     pub(super) meter: Meter,
-    /// The last round trip of any group, until a write is quicker.
-    pub(super) round_trip: Duration,
     /// The longest round trip that a link can explain. Campaigns overlap on links that are any slower.
     pub(super) max_round_trip: Duration,
     /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
-    bytes: usize,
     busy_groups: usize,
     /// The groups that wait for room. Only the first may take any.
     waiting: VecDeque<GroupId>,
@@ -45,11 +40,9 @@ pub(crate) struct Turns {
 impl Turns {
     pub(crate) fn new(election_timeout: Duration) -> Turns {
         Turns {
-            meter: Meter::of_node(),
-            round_trip: Duration::ZERO,
+            meter: Meter::default(),
             max_round_trip: election_timeout / 2,
             writes: 0,
-            bytes: 0,
             busy_groups: 0,
             waiting: VecDeque::new(),
             has_changed: false,
@@ -63,45 +56,25 @@ impl Turns {
         self.meter.is_limiting()
     }
 
-    /// Returns whether no group has a write in flight.
-    pub(super) fn is_idle(&self) -> bool {
-        self.busy_groups == 0
-    }
-
-    /// Returns the bytes in flight.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns the number of groups with writes in flight.
+    pub(super) fn busy_groups(&self) -> usize {
+        self.busy_groups
     }
 
     /// Forgets what is outdated. The silence of groups that are stuck says nothing about the node.
-    pub(super) fn advance(&mut self, now: Duration) {
-        self.meter.advance(self.writes == 0, now);
+    pub(super) fn advance(&mut self, times: Times, now: Duration) {
+        self.meter.advance(self.writes == 0, times, now);
     }
 
-    /// Returns the longest time in flight for which writes are admitted. The groups may share a thread or a
-    /// database, so a write may wait for a `batch` of each, however few commands these have.
-    pub(super) fn longest_plan(&self, base: Duration, batch: Duration) -> Duration {
-        max_time(base + batch * self.busy_groups.max(1) as u32)
-    }
-
-    /// Returns how many writes with this time `left` a group may begin now. Its writes need the time `delay`
-    /// without a backlog, which includes that of a `batch`.
-    pub(super) fn room(
-        &self,
-        group: GroupId,
-        left: Duration,
-        delay: Duration,
-        batch: Duration,
-        now: Duration,
-    ) -> usize {
-        if self.busy_groups < MIN_BUSY_GROUPS || !self.meter.has_rate() {
+    /// Returns how many writes with this time `left` a group may begin now.
+    pub(super) fn room(&self, group: GroupId, left: Duration, times: Times, now: Duration) -> usize {
+        if self.busy_groups < MIN_BUSY_GROUPS {
             return usize::MAX;
         }
         if !self.waiting.is_empty() && !self.is_next(group) {
             return 0;
         }
-        let base = self.meter.base().max(delay);
-        let limit = self.meter.limit(left, base, self.longest_plan(base, batch), now);
+        let limit = self.meter.limit(left, times, now);
         let share = limit.div_ceil(self.waiting.len().max(1));
         share.min(limit.saturating_sub(self.writes))
     }
@@ -109,7 +82,6 @@ impl Turns {
     /// Notes that a group's load has changed.
     pub(super) fn on_load(&mut self, old: GroupLoad, new: GroupLoad) {
         self.writes = self.writes + new.writes - old.writes;
-        self.bytes = self.bytes + new.bytes - old.bytes;
         self.busy_groups = self.busy_groups + usize::from(new.is_busy) - usize::from(old.is_busy);
         self.has_changed |= new.writes < old.writes || (old.is_busy && !new.is_busy);
     }
@@ -173,14 +145,15 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
+    use super::super::meter::MAX_DELAY;
     use super::*;
 
-    const ZERO: Duration = Duration::ZERO;
+    const QUICK: Times = Times { usual: Duration::ZERO, longest: MAX_DELAY };
 
     /// Returns the turns of a node on which a write has taken a millisecond.
     fn measured() -> Turns {
         let mut turns = Turns::new(Duration::from_secs(1));
-        turns.meter.on_finished(1, turns.meter.start(Duration::ZERO), true, Duration::from_millis(1));
+        turns.meter.on_finished(1, turns.meter.start(Duration::ZERO), Duration::from_millis(1));
         turns
     }
 
@@ -194,19 +167,18 @@ mod tests {
             let (mut flying, mut counts) = (Vec::new(), vec![0; groups as usize]);
             // Other groups keep the node busy, so its limit always applies.
             for _ in 0..MIN_BUSY_GROUPS {
-                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, bytes: 0 });
+                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
             }
             (0..groups).for_each(|group| turns.join(GroupId(group)));
             turns.on_changed();
             for _ in 0..300 {
                 while let Some(group) = turns.take_due() {
                     let other = GroupId((group.0 + rng.u64(1..groups)) % groups);
-                    assert_eq!(turns.room(other, Duration::MAX, ZERO, ZERO, now), 0, "{seed}");
-                    let writes = turns.room(group, Duration::MAX, ZERO, ZERO, now);
+                    assert_eq!(turns.room(other, Duration::MAX, QUICK, now), 0, "{seed}");
+                    let writes = turns.room(group, Duration::MAX, QUICK, now);
                     if writes > 0 {
-                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes, bytes: 0 });
-                        let base = turns.meter.base();
-                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, base, max_time(base), now));
+                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes });
+                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, QUICK, now));
                         flying.extend(std::iter::repeat_n(turns.meter.start(now), writes));
                         counts[group.0 as usize] += 1;
                         turns.end_turn(true);
@@ -214,9 +186,9 @@ mod tests {
                 }
                 assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
                 now += step;
-                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), false, now);
-                turns.on_load(GroupLoad { is_busy: false, writes: 1, bytes: 0 }, GroupLoad::default());
-                turns.advance(now);
+                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), now);
+                turns.on_load(GroupLoad { is_busy: false, writes: 1 }, GroupLoad::default());
+                turns.advance(QUICK, now);
             }
             assert!(counts.iter().all(|count| (counts[0] - 1..=counts[0]).contains(count)), "{counts:?}");
         }
@@ -226,18 +198,18 @@ mod tests {
     fn groups_that_are_stuck_leave_the_room_to_the_others() {
         let (mut turns, now) = (measured(), Duration::from_secs(60));
         for _ in 0..40 {
-            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, bytes: 0 });
+            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0 });
         }
-        turns.advance(now);
-        assert!(turns.room(GroupId(1), Duration::MAX, ZERO, ZERO, now) > 100);
+        turns.advance(QUICK, now);
+        assert!(turns.room(GroupId(1), Duration::MAX, QUICK, now) > 100);
     }
 
     #[test]
     fn the_backlog_of_one_group_holds_up_no_other() {
         let mut turns = measured();
-        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000, bytes: 0 });
+        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000 });
         turns.join(GroupId(1));
-        assert!(turns.room(GroupId(2), Duration::MAX, ZERO, ZERO, Duration::from_secs(2)) > 0);
+        assert!(turns.room(GroupId(2), Duration::MAX, QUICK, Duration::from_secs(2)) > 0);
     }
 
     #[test]

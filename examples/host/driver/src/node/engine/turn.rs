@@ -113,7 +113,7 @@ impl Engine {
         turn.begin_jobs(&mut self.budget);
         let has_news = turn.wake_applier(applied, turns);
 
-        if has_more || has_news {
+        if has_more || has_news || group.admission.has_flight() {
             mark(group, due);
         }
         if group.driver.is_asleep() && group.admission.is_idle() {

@@ -13,7 +13,7 @@ use super::log_queue::{LogQueue, LogTask, LogWritten};
 use crate::disk::internal::directory::is_closing;
 use crate::disk::{AddressBook, Damage, DiskError, GroupId, LogWriter, Need, SetAside, Verifier};
 use crate::driver::{SyncTime, SyncTimes};
-use crate::fixed_time::{FEW_BYTES, FixedTime};
+use crate::fixed_time::FixedTime;
 use crate::health::ProblemKind;
 use crate::node::job::{Job, JobKind, JobOutcome};
 use crate::node::turn::effect::Effect;
@@ -44,7 +44,7 @@ pub(crate) struct Storage {
     is_urgent: bool,
     is_full: bool,
     sync_times: SyncTimes,
-    fixed_sync: FixedTime<FEW_BYTES>,
+    fixed_sync: FixedTime,
     steps: usize,
     next_step: Duration,
     /// `None` while a job has it.
@@ -188,8 +188,7 @@ impl Storage {
         self.is_full = written.is_full;
         if let Some(took) = written.sync_time {
             self.sync_times.record(now, took);
-            let entries = written.batches.iter().flat_map(|batch| &batch.entries);
-            self.fixed_sync.on_batch(entries.filter_map(|it| Some(it.data()?.len())).sum(), took);
+            self.fixed_sync.on_batch(written.batches.iter().map(|batch| batch.entries.len()).sum(), took);
         }
         let Some(needs) = &written.needs else { return Vec::new() };
         self.is_healing = false;

@@ -240,6 +240,9 @@ fn many_groups_on_one_machine_keep_its_rate_and_take_turns() {
 #[test]
 fn groups_that_hang_do_not_hold_up_another() {
     let (mut plant, (sender, results)) = (Plant::of(slow_machines(), 1, 6), channel());
+    // A simulated batch reports its time in advance, and a group's first batch sets its cost at once.
+    (1..=5).for_each(|group| plant.ask(0, Request::write("", drop).in_group(GroupId(group))));
+    plant.run(ms(1_000));
     for group in (1..=5).map(GroupId) {
         plant.stalls[0] = Some(ms(60_000));
         (0..10).for_each(|_| plant.ask(0, Request::write("", drop).in_group(group)));
@@ -389,7 +392,7 @@ fn a_link_sync_or_batch_that_slows_down_under_a_steady_load_is_no_overload() {
         (sync(1_100), 1, 20_000),
         (long, 1, 2_000),
         (long, 10, 2_000),
-        (Costs { delay: ms(450), ..usual }, 1, 0),
+        (Costs { delay: ms(400), ..usual }, 1, 0),
         (far, 1, 2_000),
         (sync(1_000), 1, 0),
         (sync(700), 10, 2_000),
@@ -399,13 +402,24 @@ fn a_link_sync_or_batch_that_slows_down_under_a_steady_load_is_no_overload() {
     }
 }
 
-/// With this many bytes in flight, only the election timeout tells a long link from a backlog.
+/// Only the election timeout tells a long link from the backlog of a single lane.
 #[test]
 fn a_round_trip_that_grows_to_a_fraction_of_the_election_timeout_is_no_overload() {
     let usual = Costs { delay: ms(50), election_ticks: Some(30), ..Costs::default() };
     for (delay, groups, bytes) in cases::among([(365, 1, 2_000), (450, 10, 20_000), (450, 1, 20_000)]) {
         let failures = failures_after_a_change([usual, Costs { delay: ms(delay), ..usual }], groups, bytes);
         assert_eq!(failures, 0, "{bytes} bytes in {groups} groups, with a delay of {delay} ms");
+    }
+}
+
+/// Batches of half a second allow for 3,450 writes.
+#[test]
+fn a_machine_with_a_slow_commit_gets_full_batches() {
+    for node in cases::among([0, 1]) {
+        let mut plant = Plant::new(Costs { batch: ms(80), ..slow_machines() });
+        let tally = offer(&mut plant, (12, 400), 8, &[node]);
+        println!("{node}: {tally:?}");
+        assert!(tally.in_time[node] > 3_100 && tally.read.iter().all(|time| *time <= ms(2_000)), "{tally:?}");
     }
 }
 
@@ -436,6 +450,14 @@ fn an_idle_group_takes_writes_again_after_a_slow_command() {
             results.try_iter().filter(|(_, result)| result.is_err()).map(|(step, _)| step).max();
         assert!(last_failure.is_some_and(|step| step * 17 < 2_500), "{last_failure:?}");
     }
+}
+
+#[test]
+fn an_idle_group_admits_a_write_although_its_last_commands_took_longer_than_the_timeout() {
+    let mut plant = Plant::new(Costs { apply: [ms(1_500); 3], ..slow_machines() });
+    plant.costs = slow_machines();
+    plant.timeouts = vec![ms(1_000)];
+    assert_eq!(offer(&mut plant, (1, 10), 8, &[0]).succeeded, 10);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::applier::{AnyMachine, Task};
 use crate::disk::{GroupId, LogReader};
 use crate::driver::{Consent, Driver, Offering, Pipeline, Read, View};
 use crate::neighbours::Change;
-use crate::node::admission::{Admission, Admitted, Amount, Turns, amount, refuse};
+use crate::node::admission::{Admission, Amount, Turns, amount, refuse};
 use crate::request::attempt::Attempt;
 
 pub(crate) type GroupDriver = Driver<(), Offering<LogReader>>;
@@ -130,16 +130,18 @@ impl Group {
         if self.admission.is_checking()
             && let Some(results) = self.machine.mailbox.reports(|reports| reports.own_checked.take())
         {
-            let passed = self.admission.on_checked(results, turns, now);
-            self.submit(passed, &mut pipeline, turns, now);
+            self.admission.on_checked(results, turns, now);
         }
+        let has_submitted = self.submit(&mut pipeline, turns, now);
         let was_checking = self.admission.awaits_quick_check(now);
-        match self.admission.admit(&pipeline, turns, now) {
-            Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns, now),
-            Some(Admitted::Check(commands)) => self.machine.mailbox.push(Task::CheckOwn(commands)),
-            None => {}
+        if let Some(commands) = self.admission.admit(&pipeline, turns, now) {
+            self.machine.mailbox.push(Task::CheckOwn(commands));
         }
-        if self.admission.take_read(turns, now) {
+        // A turn has at most one flight.
+        if !has_submitted {
+            self.submit(&mut pipeline, turns, now);
+        }
+        if self.admission.take_read(now) {
             self.driver.ask_for_echo(now);
         }
         if !was_checking {
@@ -147,23 +149,25 @@ impl Group {
         }
     }
 
-    /// Submits the writes whose callers still wait, and updates the `pipeline`.
-    fn submit(&mut self, attempts: Vec<Attempt>, pipeline: &mut Pipeline, turns: &mut Turns, now: Duration) {
-        let size = self.admission.flight_size(attempts.len());
-        let mut rest = attempts.into_iter();
+    /// Submits the next flight without the writes whose callers have left, and updates the `pipeline`. Returns
+    /// whether there was a flight.
+    fn submit(&mut self, pipeline: &mut Pipeline, turns: &mut Turns, now: Duration) -> bool {
+        let Some(mut rest) = self.admission.take_flight().map(Vec::into_iter) else { return false };
         while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
-            let count = rest.as_slice().iter().take(size).take_while(|it| it.forwards == forwards).count();
-            let (mut writes, mut sum) = (Vec::with_capacity(count), Amount::default());
+            let count = rest.as_slice().iter().take_while(|it| it.forwards == forwards).count();
+            let (mut writes, mut sum, mut deadline) =
+                (Vec::with_capacity(count), Amount::ZERO, Duration::MAX);
             for attempt in rest.by_ref().take(count) {
                 if attempt.claim.take() {
-                    sum = sum + amount(&attempt);
+                    (sum, deadline) = (sum + amount(&attempt), deadline.min(attempt.deadline));
                     writes.push(attempt.write);
                 }
             }
             self.driver.submit_any(writes, forwards);
             let before = std::mem::replace(pipeline, self.pipeline());
-            self.admission.on_submitted(sum, [&before, pipeline], turns, now);
+            self.admission.on_submitted(sum, deadline, [&before, pipeline], turns, now);
         }
+        true
     }
 
     fn pipeline(&self) -> Pipeline {

@@ -89,11 +89,6 @@ impl Screening {
         !self.waiting.is_empty() || self.has_passed()
     }
 
-    /// Returns the number of commands that wait for their check, or for room in the log.
-    pub(crate) fn commands(&self) -> usize {
-        self.commands
-    }
-
     pub(crate) fn skips_check(
         &self,
         request: &Forwarded,

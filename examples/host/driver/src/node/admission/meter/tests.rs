@@ -11,8 +11,8 @@ struct Bottleneck {
     delay: Duration,
     now: Duration,
     busy_until: Duration,
-    /// The start and the end of each write, and whether it began alone.
-    writes: Vec<(Checkpoint, Duration, bool)>,
+    /// The start and the end of each write.
+    writes: Vec<(Checkpoint, Duration)>,
     /// The number of those that the meter has seen end.
     ended: usize,
     waiting: usize,
@@ -29,24 +29,26 @@ impl Bottleneck {
         it
     }
 
+    fn times(&self) -> Times {
+        times(self.delay.max(self.cost))
+    }
+
     /// Offers this multiple of the capacity. Returns the most writes that have waited at once.
     fn offer(&mut self, factor: f64, time: Duration) -> usize {
         let (end, mut due, mut most) = (self.now + time, 0.0, 0);
         while self.now < end {
-            while let Some(&(start, _, is_alone)) = self.writes.get(self.ended).filter(|it| it.1 <= self.now)
-            {
-                self.meter.on_finished(1, start, is_alone, self.now);
+            while let Some(&(start, _)) = self.writes.get(self.ended).filter(|it| it.1 <= self.now) {
+                self.meter.on_finished(1, start, self.now);
                 self.ended += 1;
             }
-            self.meter.advance(self.ended == self.writes.len(), self.now);
+            self.meter.advance(self.ended == self.writes.len(), self.times(), self.now);
             due += factor / 2.0;
             self.waiting += due as usize;
             due %= 1.0;
-            let limit = self.meter.limit(TIMEOUT, self.meter.base(), max_time(self.meter.base()), self.now);
+            let limit = self.meter.limit(TIMEOUT, self.times(), self.now);
             while self.waiting > 0 && self.writes.len() - self.ended < limit {
-                let is_alone = self.ended == self.writes.len();
                 self.busy_until = self.busy_until.max(self.now) + self.cost;
-                self.writes.push((self.meter.start(self.now), self.busy_until + self.delay, is_alone));
+                self.writes.push((self.meter.start(self.now), self.busy_until + self.delay));
                 self.waiting -= 1;
             }
             self.meter.is_full = self.waiting > 0;
@@ -57,11 +59,36 @@ impl Bottleneck {
     }
 }
 
+fn times(fixed: Duration) -> Times {
+    Times::new(fixed, Duration::ZERO, Duration::ZERO, 1)
+}
+
 fn for_any(test: impl Fn(Bottleneck, &mut fastrand::Rng)) {
     for seed in 0..cases::of(60) {
         let mut rng = fastrand::Rng::with_seed(seed);
         test(Bottleneck::draw(&mut rng), &mut rng);
     }
+}
+
+/// Draws a time between a microsecond and a quarter of an hour.
+fn any_time(rng: &mut fastrand::Rng) -> Duration {
+    Duration::from_micros(rng.u64(..1 << 30) >> rng.u8(..32))
+}
+
+/// Returns a meter with a random past, and the present time.
+fn any_meter(rng: &mut fastrand::Rng) -> (Meter, Duration) {
+    let (mut meter, mut now, mut starts) = (Meter::default(), Duration::ZERO, Vec::new());
+    for _ in 0..rng.u8(..20) {
+        starts.push(meter.start(now));
+        now += any_time(rng);
+        meter.is_full = rng.bool();
+        match rng.u8(..6) {
+            0 => meter.on_timeout(now.mul_f64(rng.f64()), now),
+            1..4 => meter.on_finished(rng.usize(1..10_000), starts.remove(rng.usize(..starts.len())), now),
+            _ => {}
+        }
+    }
+    (meter, now)
 }
 
 #[test]
@@ -75,9 +102,9 @@ fn an_overloaded_bottleneck_stays_busy_and_its_backlog_short() {
         it.offer(1.5 + 8.0 * rng.f64(), 5 * TIMEOUT);
         let first = it.writes.len();
         it.offer(2.0, 2 * TIMEOUT);
-        let (writes, most) = (&it.writes[first..], max_time(it.meter.base()) * 3 / 2);
+        let (writes, most) = (&it.writes[first..], it.times().longest * 3 / 2);
         assert!(it.cost * writes.len() as u32 >= 2 * TIMEOUT * 9 / 10, "{:?}", it.meter);
-        assert!(writes.iter().all(|(start, end, _)| *end - start.at <= most), "{:?}", it.meter);
+        assert!(writes.iter().all(|(start, end)| *end - start.at <= most), "{:?}", it.meter);
     });
 }
 
@@ -88,31 +115,34 @@ fn neither_a_stall_nor_a_longer_delay_leaves_a_trace() {
         it.busy_until += Duration::from_millis(rng.u64(..10_000));
         it.delay += Duration::from_millis(rng.u64(..3_000)) * u32::from(rng.bool());
         it.offer(0.5, 15 * TIMEOUT);
-        assert_eq!(it.offer(0.5, TIMEOUT), 0, "{:?} {:?} {:?}", it.cost, it.delay, it.meter.base());
+        assert_eq!(it.offer(0.5, TIMEOUT), 0, "{:?} {:?}", it.cost, it.delay);
     });
 }
 
 #[test]
-fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
+fn a_write_with_nothing_ahead_is_admitted_whatever_the_meter_has_measured() {
     for_any(|_, rng| {
-        let (mut meter, mut now) = (Meter::default(), Duration::ZERO);
-        let mut starts = Vec::new();
-        for _ in 0..20 {
-            starts.push(meter.start(now));
-            now += Duration::from_micros(rng.u64(..1 << 30) >> rng.u8(..32));
-            meter.is_full = rng.bool();
-            match rng.u8(..3) {
-                0 => meter.on_timeout(now.mul_f64(rng.f64()), now),
-                1 => {
-                    let start = starts.remove(rng.usize(..starts.len()));
-                    meter.on_finished(rng.usize(1..10_000), start, rng.bool(), now);
-                }
-                _ => {}
-            }
+        let (meter, now) = any_meter(rng);
+        for left in [Duration::ZERO, any_time(rng), Duration::MAX] {
+            assert!(meter.admits(Ahead::default(), left, times(any_time(rng)), now + any_time(rng)));
         }
-        meter.advance(true, now);
-        for left in [Duration::ZERO, TIMEOUT, Duration::MAX] {
-            assert!(meter.limit(left, meter.base(), max_time(meter.base()), now) > 0);
+    });
+}
+
+#[test]
+fn more_time_or_less_ahead_never_makes_a_write_wait() {
+    for_any(|_, rng| {
+        let (meter, now) = any_meter(rng);
+        for _ in 0..100 {
+            let [writes, share] = [(); 2].map(|()| rng.usize(..100_000) >> rng.u8(..18));
+            let [work, left, fixed, gain] = [(); 4].map(|()| any_time(rng));
+            let ahead = Ahead { writes, share, work };
+            let less = Ahead { writes: rng.usize(..=writes), share, work: work.saturating_sub(gain) };
+            if meter.admits(ahead, left, times(fixed), now) {
+                assert!(meter.admits(less, left, times(fixed), now), "{meter:?} {ahead:?}");
+                assert!(meter.admits(ahead, left + gain, times(fixed), now), "{meter:?} {ahead:?}");
+                assert!(meter.admits(ahead, left, times(fixed + gain), now), "{meter:?} {ahead:?}");
+            }
         }
     });
 }
@@ -120,15 +150,17 @@ fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
 #[test]
 fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
     for_any(|mut it, rng| {
-        let base = it.meter.base();
         it.offer(rng.f64(), TIMEOUT);
-        assert!(it.meter.grants_share(TIMEOUT, max_time(base), it.now));
-        assert!(!it.meter.grants_share(TIMEOUT, max_time(base), it.now + TIMEOUT / 2 + max_time(base)));
-        assert!(!it.meter.grants_share(base, max_time(base), it.now + 2 * base));
-        assert!(it.meter.grants_share(max_time(base), max_time(base), it.now));
-        it.meter.on_timeout(TIMEOUT, it.now);
-        assert!(it.meter.grants_share(TIMEOUT, max_time(base), it.now));
-        assert!(!it.meter.grants_share(max_time(base), max_time(base), it.now));
+        // This much work exceeds the plan, so only the share admits the write.
+        let (times, now) = (it.times(), it.now);
+        let ahead = Ahead { writes: 1, share: 2, work: times.longest + JITTER };
+        assert!(it.meter.admits(ahead, ahead.work, times, now));
+        assert!(!it.meter.admits(Ahead { writes: 2, ..ahead }, TIMEOUT, times, now));
+        assert!(!it.meter.admits(ahead, ahead.work - JITTER, times, now));
+        assert!(!it.meter.admits(ahead, TIMEOUT, times, now + times.usual + MAX_LAG + JITTER));
+        it.meter.on_timeout(TIMEOUT, now);
+        assert!(it.meter.admits(ahead, 2 * ahead.work, times, now));
+        assert_eq!(it.meter.admits(ahead, ahead.work, times, now), ahead.work <= 2 * times.usual);
     });
 }
 
@@ -140,6 +172,6 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
     meter.on_timeout(TIMEOUT, TIMEOUT);
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
-    meter.advance(true, TIMEOUT + second);
+    meter.advance(true, times(Duration::ZERO), TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
 }

@@ -179,12 +179,24 @@ fn the_writes_behind_a_stall_are_not_refused_while_they_have_time() {
     assert!(during.longest_pause > ms(700) && during.refused + during.unknown == 0, "{during:?}");
 }
 
-/// If one node got most of the capacity, its later writes would overtake the burst on the other nodes.
+/// A plan of just the usual time would allow for less than the steady load.
+#[test]
+fn an_overload_ends_although_the_usual_time_is_half_of_the_timeout() {
+    let mut world = half_loaded(ms(420), Disturbance::SlowSpell(ms(1_700)), ms(2_800));
+    (world.voters, world.costs.batch, world.costs.spread) = (1, ms(75), 1.0);
+    for seed in cases::among([1, 2, 3]) {
+        let Bills { during, after, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        assert!(during.refused > 0 && after.refused + after.unknown == 0, "{seed}: {after:?}");
+    }
+}
+
+/// If one node got most of the capacity, its later writes would overtake the burst on the other nodes. The
+/// burst needs 11 s, and its last node up to a quarter longer.
 #[test]
 fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
-    let mut world = half_loaded(ms(13_000), Disturbance::Burst(1_000), ms(1_000));
+    let mut world = half_loaded(ms(14_000), Disturbance::Burst(1_000), ms(1_000));
     (world.clients, world.costs.spread) = (vec![0, 1, 2], 0.5);
-    for seed in cases::among([1, 2, 3]) {
+    for seed in cases::among([1, 2, 3, 4, 5, 6, 7, 8]) {
         let Bills { during, .. } = trial::run(&World { seed, ..world.clone() }, false);
         assert!(during.succeeded > 1_000 && during.refused + during.unknown == 0, "{seed}: {during:?}");
     }
@@ -200,5 +212,19 @@ fn an_overload_on_long_links_costs_few_unknown_outcomes() {
         let Bills { during, served, .. } = trial::run(&world, false);
         println!("{timeout} ms: {served} served, {during:?}");
         assert!(ms(apply * served) >= world.length.mul_f64(MIN_RATE) && during.unknown * 15 < served);
+    }
+}
+
+/// The leader gives followers less than their share here. Their writes then take long, and the many entries
+/// that are applied meanwhile must not pass for a larger share.
+#[test]
+fn followers_on_long_links_do_not_flood_the_leader_again_and_again() {
+    let mut world = half_loaded(ms(5_000), Disturbance::Overload(2.7), ms(60_000));
+    world.costs = Costs { batch: ms(0), delay: ms(200), election_ticks: Some(30), ..world.costs };
+    (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
+    for seed in cases::among([1, 2, 3]) {
+        let Bills { during, served, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        assert!(ms(10 * served) >= world.length.mul_f64(MIN_RATE), "{seed}: {served}");
+        assert!(during.unknown * 15 < served, "{seed}: {during:?}");
     }
 }
