@@ -47,8 +47,8 @@ const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
 /// The number of flights into which writes are split while others wait. Each has a turn and so a message of
 /// its own. The room then returns bit by bit, and the links, disks and machines work at the same time.
 const FLIGHTS: usize = 4;
-/// The multiple of the [longest plan](Times::longest) after which a write may be lost, or stuck for a reason of
-/// its own.
+/// The multiple of the [longest plan](Times::longest) after which a write may be lost, or stuck for a reason
+/// of its own.
 const STUCK_FACTOR: u32 = 3;
 /// The bytes of an entry besides its command.
 const HEADER: usize = 32;

@@ -149,8 +149,8 @@ impl Group {
         }
     }
 
-    /// Submits the next flight without the writes whose callers have left, and updates the `pipeline`. Returns
-    /// whether there was a flight.
+    /// Submits the next flight without the writes whose callers have left, and updates the `pipeline`.
+    /// Returns whether there was a flight.
     fn submit(&mut self, pipeline: &mut Pipeline, turns: &mut Turns, now: Duration) -> bool {
         let Some(mut rest) = self.admission.take_flight().map(Vec::into_iter) else { return false };
         while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
