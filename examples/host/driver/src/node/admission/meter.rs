@@ -42,7 +42,7 @@ impl Times {
     }
 }
 
-/// What a write would find before it.
+/// The load ahead of a write that waits for its admission.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     /// This node's writes in flight, and the number that would be its share of the backlog.
