@@ -1,7 +1,7 @@
 //! Compares today's code with a release, in pairs of runs that share a world.
 //!
-//! A change of timing is luckier in some worlds and unluckier in others. So no single pair decides. Instead, a
-//! sign test asks whether the worse pairs outnumber the better by more than chance explains. Unchanged code
+//! A change of timing is luckier in some worlds and unluckier in others. So no single pair decides. Instead,
+//! a sign test asks whether the worse pairs outnumber the better by more than chance explains. Unchanged code
 //! gives equal pairs, so no limit depends on earlier results.
 //!
 //! Each kind of world and each cost has a count of its own, because a gain in one doesn't pay for a loss in

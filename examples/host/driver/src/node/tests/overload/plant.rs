@@ -1,13 +1,23 @@
 //! Nodes with default settings, whose commands, disks and links take simulated time.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read};
+use std::time::Duration;
 
-use raft_proto::NodeId;
+use bytes::Bytes;
+use raft_proto::{Index, NodeId};
+use tempfile::TempDir;
 
-use super::*;
-use crate::disk::internal::simulated::Guard;
-use crate::node::job::JobOutcome;
+use super::seams::{self, Guard};
+use crate::driver::LeaderPolicy;
+use crate::fixtures::{id, scratch};
+use crate::node::{Action, Input, Job, JobKind, Lane, Node, NodeSettings, Request};
+use crate::{GroupId, StateMachine, WriteSnapshot, logging};
+
+pub(super) const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
 
 thread_local! {
     /// The calls of `check` and of `apply` on the present node, since its machine's last job.
@@ -64,6 +74,8 @@ pub(super) struct Costs {
     pub(super) has_one_lane: bool,
     /// The election timeout that suits these links, in place of the default. Nodes read it when they start.
     pub(super) election_ticks: Option<u32>,
+    /// Whether the first node has a higher priority than the others. Nodes read it when they start.
+    pub(super) prefers_first: bool,
 }
 
 pub(super) struct Plant {
@@ -77,7 +89,11 @@ pub(super) struct Plant {
     pub(super) mute: Option<usize>,
     /// The time that the next command takes on each node, in place of the usual one.
     pub(super) stalls: Vec<Option<Duration>>,
+    /// The time before which no sync ends, on any node.
+    pub(super) disks_stall_until: Duration,
     pub(super) sent_bytes: u64,
+    /// Changes the default settings.
+    tune: Box<dyn Fn(&mut NodeSettings)>,
     groups: Vec<GroupId>,
     rng: fastrand::Rng,
     inputs: BTreeMap<(Duration, u64), (usize, Input<Count>)>,
@@ -98,6 +114,16 @@ impl Plant {
 
     /// Starts these numbers of nodes and groups. The first node leads all of them.
     pub(super) fn of(costs: Costs, voters: usize, groups: u64) -> Plant {
+        Plant::tuned(costs, voters, groups, Box::new(|_| ()))
+    }
+
+    /// Starts nodes whose settings differ from the defaults.
+    pub(super) fn tuned(
+        costs: Costs,
+        voters: usize,
+        groups: u64,
+        tune: Box<dyn Fn(&mut NodeSettings)>,
+    ) -> Plant {
         let mut plant = Plant {
             nodes: Vec::new(),
             now: Duration::ZERO,
@@ -106,7 +132,9 @@ impl Plant {
             deaf: None,
             mute: None,
             stalls: vec![None; voters],
+            disks_stall_until: Duration::ZERO,
             sent_bytes: 0,
+            tune,
             groups: (0..groups).map(GroupId).collect(),
             rng: fastrand::Rng::with_seed(1),
             inputs: BTreeMap::new(),
@@ -137,7 +165,9 @@ impl Plant {
         let mut settings = NodeSettings::new(node as u64 + 1, dir, members);
         (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
         settings.election_ticks = self.costs.election_ticks.unwrap_or(settings.election_ticks);
-        settings.tuning.command_cost = Some(Duration::ZERO);
+        settings.leader_policy = LeaderPolicy::new().priority((self.costs.prefers_first && node == 0).into());
+        seams::stop_clock(&mut settings);
+        (self.tune)(&mut settings);
         settings
     }
 
@@ -171,8 +201,14 @@ impl Plant {
         self.groups.iter().copied().filter_map(term).sum()
     }
 
+    /// Returns the number of groups that a node leads.
+    pub(super) fn led_by(&self, node: usize) -> u64 {
+        let leaders = self.groups.iter().filter_map(|group| self.nodes[node].view(*group)?.leader);
+        leaders.filter(|leader| *leader == id(node as u64 + 1)).count() as u64
+    }
+
     pub(super) fn leader(&self) -> Option<NodeId> {
-        self.nodes[0].view(FIRST)?.leader
+        self.nodes[0].view(GroupId::FIRST)?.leader
     }
 
     pub(super) fn ask(&mut self, node: usize, request: Request<Count>) {
@@ -222,16 +258,12 @@ impl Plant {
                 }
                 Action::Run(job) if job.kind() == JobKind::Apply => self.machines[node].1.push_back(job),
                 Action::Run(job) => {
-                    let (mut done, mut time) = (job.run(), Duration::ZERO);
-                    if let JobOutcome::Written(written) = &mut done.outcome
-                        && written.sync_time.is_some()
-                    {
-                        let entries = written.batches.iter().flat_map(|batch| &batch.entries);
-                        time = self.costs.sync
-                            + self.costs.slow_disks[node.min(2)]
-                            + self.costs.disk_byte * entries.map(|it| it.encoded_len() as u32).sum();
-                        written.sync_time = Some(time);
-                    }
+                    let Costs { sync, slow_disks, disk_byte, .. } = self.costs;
+                    let fixed =
+                        self.disks_stall_until.saturating_sub(self.now) + sync + slow_disks[node.min(2)];
+                    let mut done = job.run();
+                    let time =
+                        seams::time_sync(&mut done, |bytes| fixed + disk_byte * bytes).unwrap_or_default();
                     self.schedule(self.now + time, node, Input::Done(done));
                 }
                 Action::Restart => panic!("node {node} has failed"),
@@ -245,18 +277,17 @@ impl Plant {
         while (!is_shared || self.machines[node].0 <= self.now)
             && let Some(job) = self.machines[node].1.pop_front()
         {
-            let group = &self.nodes[node].engine.groups.all[&job.group];
-            let mut applier = group.machine.lock::<Count>();
             // A batch has one cost, so it must be the mean of its commands. Otherwise a long queue would pass
             // in a single cheap batch, and the node that admits most would have the least work.
-            let commands = group.driver.raft().commit_index().since(applier.applied()).clamp(1, 16);
+            let commands = seams::unapplied(&self.nodes[node], &job).clamp(1, 16);
             let draws = (0..commands).map(|_| 2.0 * self.rng.f64() - 1.0);
             let usual = apply[node.min(2)].mul_f64(1.0 + spread * draws.sum::<f64>() / commands as f64);
             let apply = self.stalls[node].unwrap_or(usual);
-            applier.simulated_cost = Some((apply + check) * u32::from(!is_hidden));
-            applier.simulated_check = check;
-            applier.simulated_commit = batch;
-            drop(applier);
+            seams::time_machine(
+                &self.nodes[node],
+                &job,
+                [(apply + check) * u32::from(!is_hidden), check, batch],
+            );
             let (done, (checks, applies)) = (job.run(), CALLS.take());
             if applies > 0 {
                 self.stalls[node] = None;

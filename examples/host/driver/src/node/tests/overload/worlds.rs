@@ -1,118 +1,60 @@
-//! Judges a service in worlds that nobody chose. A seed [draws](draw) one, and a [trial] measures it.
+//! Judges a service in worlds that nobody chose. A seed [draws](kinds) one, and a [trial] measures it.
 //!
-//! - **No trace:** some time after the disturbance, each cost is back where it was.
-//! - **Never worse:** below its capacity, no cost is clearly higher than without admission. Above it, the
-//!   service does most of what it can.
-//!
-//! `WORLDS="FIRST COUNT"` chooses the seeds. A few worlds in a hundred meet the limits that `NODE.md` states.
-//! So a long run fails only if clearly more do, and a short one for any.
+//! `.ci/node-worlds` judges many worlds in [pairs], against the last release. The tests here need no history.
+//! They judge a few worlds against a naive twin, which also shows a cost that the last release has too.
 
+mod costs;
 mod draw;
+mod kinds;
+mod pairs;
 mod trial;
 
-use std::sync::Mutex;
 use std::time::Duration;
 
-use self::draw::{Disturbance, World};
-use self::trial::{Bill, Bills};
-use super::ms;
-use super::plant::Costs;
+use self::draw::{Disturbance, Pool, World};
+use self::trial::Bills;
+use super::plant::{Costs, ms};
+use crate::naive;
 
 /// The share of its capacity that an overloaded service must reach.
 const MIN_RATE: f64 = 0.85;
-/// The shares of worlds that are known to fail in any way, and to keep a trace.
-const KNOWN_FAILURES: f64 = 0.05;
-const KNOWN_TRACES: f64 = 0.01;
-/// The number of worlds from which a run tolerates these.
-const LONG_RUN: u64 = 100;
-const TRACE: &str = "a trace remains";
 
-/// Returns the most failures that chance explains: their expected number, and four standard deviations.
-fn tolerated(share: f64, count: u64) -> usize {
-    let expected = if count < LONG_RUN { 0.0 } else { share * count as f64 };
-    (expected + 4.0 * expected.sqrt()) as usize
-}
-
-/// Names the costs that are over twice as high as the others, plus an amount that no user would notice.
-fn excesses(world: &World, own: &Bill, other: &Bill) -> Vec<String> {
-    let millis = |time: Duration| time.as_millis() as u64;
-    let slack = millis(ms(20) + world.latency());
-    // Heartbeats and digests come in bulk, for each group.
-    let (groups, writes) = (world.groups, other.succeeded.max(1));
-    let costs = [
-        ("failed writes", own.refused + own.unknown, other.refused + other.unknown, 2 + writes / 1_000),
-        (
-            "the longest pause",
-            millis(own.longest_pause),
-            millis(other.longest_pause),
-            slack + millis(world.interval),
-        ),
-        ("p99 of writes", millis(own.write_p99), millis(other.write_p99), slack),
-        ("p99 of reads", millis(own.read_p99), millis(other.read_p99), slack),
-        ("bytes for each write", own.sent_per_write, other.sent_per_write, 100 + 5_000 * groups / writes),
-        ("file reads", own.file_reads, other.file_reads, 100 * groups),
-        ("elections", own.elections, other.elections, groups),
-    ];
-    let found = costs.into_iter().filter(|(_, own, other, slack)| *own > 2 * other + slack);
-    found.map(|(name, own, other, _)| format!("{name}: {own}, against {other}")).collect()
-}
-
-fn traces(world: &World, own: &Bills) -> Vec<String> {
-    let found = excesses(world, &own.after, &own.before);
-    found.iter().map(|it| format!("{TRACE} in {it}")).collect()
-}
-
-fn regressions(world: &World, own: &Bills) -> Vec<String> {
-    let twin = trial::run(world, true);
-    let mut found = excesses(world, &own.before, &twin.before);
-    if let Disturbance::Overload(_) = world.disturbance {
-        let rate = (world.work() * own.served as u32).div_duration_f64(world.length);
-        found.extend(
-            (rate < MIN_RATE).then(|| {
-                format!("the share of the capacity: {rate:.2}, with {} unknown", own.during.unknown)
-            }),
-        );
-    } else if twin.during.refused + twin.during.unknown == 0 {
-        // Otherwise the disturbance has exceeded the capacity, and the twins fail in different ways.
-        found.extend(
-            excesses(world, &own.during, &twin.during).iter().map(|it| format!("the disturbance, {it}")),
-        );
+/// Names the costs that are clearly higher than without admission, below the capacity.
+fn harms(world: &World, own: &Bills) -> Vec<String> {
+    naive::IS_ON.set(true);
+    let twin = trial::run(world);
+    naive::IS_ON.set(false);
+    let mut found = costs::excesses(world, &own.before, &twin.before);
+    // If the disturbance exceeds the capacity, the twins fail in different ways.
+    let is_overload = matches!(world.disturbance, Disturbance::Overload(_));
+    if !is_overload && twin.during.refused + twin.during.unknown == 0 {
+        found.extend(costs::excesses(world, &own.during, &twin.during));
         // A queue isn't released at once. What is in flight grows severalfold with each round trip.
         if own.catch_up > 2 * twin.catch_up + ms(20) + 5 * world.latency() + world.interval {
             found.push(format!("catching up: {:?}, against {:?}", own.catch_up, twin.catch_up));
         }
     }
-    found.iter().map(|it| format!("admission is worse in {it}")).collect()
-}
-
-/// Returns a line that repeats the world, if it fails.
-fn judge(seed: u64) -> Option<String> {
-    let world = World::draw(seed);
-    let own = trial::run(&world, false);
-    let mut found = traces(&world, &own);
-    found.extend(regressions(&world, &own));
-    let command = format!("WORLDS='{seed} 1' cargo test -p raft-driver --lib worlds");
-    (!found.is_empty()).then(|| format!("{command}  # {}, in {world:?}", found.join("; ")))
+    found
 }
 
 #[test]
 fn trouble_leaves_no_trace_and_admission_does_no_harm() {
-    let chosen = std::env::var("WORLDS").unwrap_or_else(|_| format!("1 {}", cases::of(6)));
-    let words = Vec::from_iter(chosen.split_whitespace());
-    let [first, count] = [0, 1]
-        .map(|at| words.get(at).and_then(|it| it.parse::<u64>().ok()).expect("WORLDS must be `FIRST COUNT`"));
-    let seeds = Mutex::new(first..first + count);
-    let next = || seeds.lock().unwrap().next();
-    let failed = std::thread::scope(|scope| {
-        let work = || {
-            let lines = std::iter::from_fn(next).filter_map(judge);
-            Vec::from_iter(lines.inspect(|line| println!("{line}")))
-        };
-        [scope.spawn(work), scope.spawn(work)].map(|it| it.join().unwrap()).concat()
-    });
-    let (traces, failed) = (failed.iter().filter(|line| line.contains(TRACE)).count(), failed.len());
-    println!("{failed} of {count} worlds fail, and {traces} of them keep a trace");
-    assert!(failed <= tolerated(KNOWN_FAILURES, count) && traces <= tolerated(KNOWN_TRACES, count));
+    for world in (1..=cases::of(6)).map(World::draw) {
+        let own = trial::run(&world);
+        assert_eq!(costs::excesses(&world, &own.after, &own.before), [""; 0], "a trace in {world:?}");
+        assert_eq!(harms(&world, &own), [""; 0], "{world:?}");
+        assert!(
+            costs::useful_share(&world, &own).is_none_or(|share| share >= MIN_RATE),
+            "{world:?}: {own:?}"
+        );
+    }
+}
+
+#[test]
+fn unchanged_code_gives_equal_pairs() {
+    let [first, second] = [(); 2].map(|()| costs::record(1..1 + cases::of(2)));
+    assert_eq!(first, second);
+    assert_eq!(pairs::judge(&first, &second).report, "");
 }
 
 /// Fewer writes in flight make the batches smaller, but no quicker. So a low limit could confirm itself.
@@ -131,7 +73,7 @@ fn an_overload_ends_although_each_batch_takes_a_quarter_of_the_timeout() {
         disturbance: Disturbance::SlowCommand(ms(1_000)),
         length: ms(1_000),
     };
-    let Bills { during, after, .. } = trial::run(&world, false);
+    let Bills { during, after, .. } = trial::run(&world);
     assert!(during.refused > 0 && after.refused + after.unknown == 0, "{during:?} {after:?}");
 }
 
@@ -150,7 +92,7 @@ fn later_writes_do_not_displace_a_burst_that_fits_into_its_timeout() {
         disturbance: Disturbance::Burst(64),
         length: ms(1_000),
     };
-    let Bills { during, .. } = trial::run(&world, false);
+    let Bills { during, .. } = trial::run(&world);
     assert!(during.succeeded > 64 && during.refused + during.unknown == 0, "{during:?}");
 }
 
@@ -175,7 +117,7 @@ fn half_loaded(timeout: Duration, disturbance: Disturbance, length: Duration) ->
 fn the_writes_behind_a_stall_are_not_refused_while_they_have_time() {
     let mut world = half_loaded(ms(1_000), Disturbance::SlowCommand(ms(716)), ms(716));
     (world.costs.sync, world.costs.delay) = (ms(50), ms(37));
-    let Bills { during, .. } = trial::run(&world, false);
+    let Bills { during, .. } = trial::run(&world);
     assert!(during.longest_pause > ms(700) && during.refused + during.unknown == 0, "{during:?}");
 }
 
@@ -185,7 +127,7 @@ fn an_overload_ends_although_the_usual_time_is_half_of_the_timeout() {
     let mut world = half_loaded(ms(420), Disturbance::SlowSpell(ms(1_700)), ms(2_800));
     (world.voters, world.costs.batch, world.costs.spread) = (1, ms(75), 1.0);
     for seed in cases::among([1, 2, 3]) {
-        let Bills { during, after, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        let Bills { during, after, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(during.refused > 0 && after.refused + after.unknown == 0, "{seed}: {after:?}");
     }
 }
@@ -197,7 +139,7 @@ fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
     let mut world = half_loaded(ms(14_000), Disturbance::Burst(1_000), ms(1_000));
     (world.clients, world.costs.spread) = (vec![0, 1, 2], 0.5);
     for seed in cases::among([1, 2, 3, 4, 5, 6, 7, 8]) {
-        let Bills { during, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        let Bills { during, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(during.succeeded > 1_000 && during.refused + during.unknown == 0, "{seed}: {during:?}");
     }
 }
@@ -209,7 +151,7 @@ fn an_overload_on_long_links_costs_few_unknown_outcomes() {
         let mut world = half_loaded(ms(timeout), Disturbance::Overload(factor), ms(20_000));
         world.costs = Costs { apply: [ms(apply); 3], batch: ms(0), delay: ms(delay), ..world.costs };
         (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
-        let Bills { during, served, .. } = trial::run(&world, false);
+        let Bills { during, served, .. } = trial::run(&world);
         println!("{timeout} ms: {served} served, {during:?}");
         assert!(ms(apply * served) >= world.length.mul_f64(MIN_RATE) && during.unknown * 15 < served);
     }
@@ -223,8 +165,61 @@ fn followers_on_long_links_do_not_flood_the_leader_again_and_again() {
     world.costs = Costs { batch: ms(0), delay: ms(200), election_ticks: Some(30), ..world.costs };
     (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
     for seed in cases::among([1, 2, 3]) {
-        let Bills { during, served, .. } = trial::run(&World { seed, ..world.clone() }, false);
+        let Bills { during, served, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(ms(10 * served) >= world.length.mul_f64(MIN_RATE), "{seed}: {served}");
         assert!(during.unknown * 15 < served, "{seed}: {during:?}");
     }
+}
+
+/// Returns three nodes with links of 100 kB/s, whose commands take no time.
+fn thin_links(node: usize, command_bytes: u32, disturbance: Disturbance, length: Duration) -> World {
+    let costs = Costs { sync: ms(1), delay: ms(1), link_byte: ms(1) / 100, ..Costs::default() };
+    let (clients, interval) = (vec![node], ms(1) / 50 * command_bytes);
+    World { costs, command_bytes, clients, interval, ..half_loaded(ms(10_000), disturbance, length) }
+}
+
+/// The burst takes so long that a follower's reply is overdue.
+#[test]
+fn a_slow_burst_shows_the_cost_of_a_flood_that_follows_it() {
+    for (node, idle) in [(0, 0), (1, 300)] {
+        let flood = Disturbance::Flood { earlier: 150, idle: ms(idle), writes: 1_500 };
+        let world = World { interval: ms(500), ..thin_links(node, 2_000, flood, ms(10_000)) };
+        let bills = trial::run(&world);
+        assert!(costs::useful_share(&world, &bills).unwrap() >= MIN_RATE, "{bills:?}");
+        assert!(bills.during.unknown < 30 && bills.urgent < ms(1_500), "{bills:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_forwards_for_many_groups_sends_no_copies_into_its_backlog() {
+    for stall in cases::among([3_000, 1_000]) {
+        let world = World { groups: 32, ..thin_links(1, 5_000, Disturbance::DiskStall(None), ms(stall)) };
+        let Bills { before, during, after, .. } = trial::run(&world);
+        assert!(during.refused + during.unknown == 0 && after.write_p99 < ms(500), "{during:?} {after:?}");
+        assert!(during.sent_per_write < before.sent_per_write * 5 / 4, "{before:?} {during:?}");
+    }
+}
+
+fn pool(clients: u32, timeout: Duration) -> Pool {
+    Pool { clients, node: 0, timeout, backoff: ms(1_000), is_alone: false }
+}
+
+/// A slow command makes the follower miss a deadline. Its writes need just over half of their time.
+#[test]
+fn an_import_on_the_leader_does_not_shut_out_the_short_writes_of_a_follower() {
+    let import = Disturbance::Import(pool(256, ms(10_000)), Some(ms(1_000)));
+    let mut world = half_loaded(ms(1_000), import, ms(20_000));
+    world.costs = Costs { batch: ms(0), delay: ms(1), ..world.costs };
+    (world.clients, world.interval) = (vec![1], ms(50));
+    let Bills { during, .. } = trial::run(&world);
+    assert!((1..40).contains(&(during.refused + during.unknown)), "of 400: {during:?}");
+}
+
+#[test]
+fn a_pool_of_clients_is_not_refused_for_good_after_a_stall() {
+    let mut world = half_loaded(ms(3_000), Disturbance::DiskStall(Some(pool(150, ms(3_000)))), ms(2_200));
+    (world.costs.batch, world.interval) = (ms(0), ms(500));
+    let Bills { before, during, after, .. } = trial::run(&world);
+    let failed = [before, during, after].map(|it| it.refused + it.unknown > 0);
+    assert_eq!(failed, [false, true, false], "{during:?} {after:?}");
 }

@@ -4,11 +4,22 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::super::ms;
-use super::super::plant::Costs;
+use super::super::plant::{Costs, ms};
 
 /// A timeout that no request reaches.
 const NO_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Clients in a closed loop: each begins a write when its last one has ended.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Pool {
+    pub(super) clients: u32,
+    pub(super) node: usize,
+    pub(super) timeout: Duration,
+    /// The mean pause after a failure.
+    pub(super) backoff: Duration,
+    /// Whether the usual clients only read meanwhile.
+    pub(super) is_alone: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Disturbance {
@@ -26,6 +37,16 @@ pub(super) enum Disturbance {
     Burst(u32),
     /// The load is so many times the capacity.
     Overload(f64),
+    /// No sync ends on any node. The pool, if there is one, works during the whole trial.
+    DiskStall(Option<Pool>),
+    /// A pool works beside the usual clients. Its first command may be a slow one.
+    Import(Pool, Option<Duration>),
+    /// The usual clients pause. A burst of `earlier` writes ends, and after an `idle` time, far more writes
+    /// arrive at once than fit into their timeout.
+    Flood { earlier: u32, idle: Duration, writes: u32 },
+    /// An operator moves leadership from the first node to the second, whose machine then becomes so many
+    /// times slower, for good. So do the other machines but the first, if the trouble `is_shared`.
+    Drain { factor: f64, is_shared: bool },
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +66,7 @@ pub(super) struct World {
 }
 
 impl World {
+    /// Draws a world with equal machines and clients, and any one disturbance.
     pub(super) fn draw(seed: u64) -> World {
         let mut rng = Rng::with_seed(seed);
         let (disturbance, length) = draw_disturbance(&mut rng);
@@ -102,9 +124,9 @@ impl World {
         world
     }
 
-    /// Returns the time for which a write occupies the machine or the link. Its inverse is the capacity.
+    /// Returns the time for which a write occupies the machine, the link or the disk.
     pub(super) fn work(&self) -> Duration {
-        self.costs.apply[0].max(self.costs.link_byte * self.command_bytes)
+        self.costs.apply[0].max(self.costs.link_byte.max(self.costs.disk_byte) * self.command_bytes)
     }
 
     /// Returns the time of a single forwarded write, if it just misses each sync and each batch.
@@ -117,9 +139,15 @@ impl World {
     /// seconds, and must do the work that has queued up, beside a load of at most half its capacity.
     pub(super) fn recovery(&self) -> Duration {
         let backlog = match self.disturbance {
-            Disturbance::SlowCommand(_) | Disturbance::Outage { .. } => self.length,
+            Disturbance::SlowCommand(_) | Disturbance::Outage { .. } | Disturbance::DiskStall(None) => {
+                self.length
+            }
+            // The writes that have met the stall must end, and so must those that have queued behind them.
+            Disturbance::DiskStall(Some(pool)) => self.length + 2 * pool.timeout,
+            Disturbance::Import(pool, _) => self.work() * pool.clients,
+            Disturbance::Flood { writes, .. } => self.work() * writes / 2,
             Disturbance::SlowSpell(cost) => self.length + cost,
-            Disturbance::SlowMachine | Disturbance::Replay(_) => Duration::ZERO,
+            Disturbance::SlowMachine | Disturbance::Replay(_) | Disturbance::Drain { .. } => Duration::ZERO,
             Disturbance::Burst(writes) => self.work() * writes,
             Disturbance::Overload(factor) => self.length.mul_f64(factor - 1.0).min(self.timeout),
         };

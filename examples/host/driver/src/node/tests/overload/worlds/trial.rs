@@ -1,5 +1,6 @@
 //! Runs a service in a world, and measures what its clients see.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -8,15 +9,14 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::ReadMode;
 
-use super::super::ms;
-use super::super::plant::{Count, Plant};
-use super::draw::{Disturbance, World};
-use crate::node::Request;
-use crate::{GroupId, WriteError, naive};
+use super::super::plant::{Count, Plant, ms};
+use super::draw::{Disturbance, Pool, World};
+use crate::node::{NodeSettings, Request, WritePolicy};
+use crate::{GroupId, WriteError};
 
 /// The length of the phases before and after the disturbance.
 const STEADY: Duration = ms(3_000);
-/// The time after the last phase at which all clients give up.
+/// The time after the last phase at which all clients give up, unless a pool is more patient.
 const PATIENCE: Duration = ms(3_000);
 
 /// What the requests that have begun in one phase have cost. Less is better, except for `succeeded`.
@@ -44,6 +44,14 @@ pub(super) struct Bills {
     pub(super) catch_up: Duration,
     /// The writes that have succeeded while the disturbance lasted.
     pub(super) served: u64,
+    /// The failures and the p99 of the writes that began in its second half, when the trouble is no longer
+    /// new.
+    pub(super) late_failures: u64,
+    pub(super) late_p99: Duration,
+    /// The time of the slowest urgent write during a flood.
+    pub(super) urgent: Duration,
+    /// The groups that a drained node leads again at the end.
+    pub(super) returned: u64,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -58,6 +66,15 @@ enum Outcome {
 struct Call {
     time: Range<Duration>,
     outcome: Outcome,
+    caller: Caller,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Caller {
+    Usual,
+    Urgent,
+    /// A client of the pool, with its number.
+    Pooled(u32),
 }
 
 /// The number of a call, and its outcome.
@@ -75,20 +92,34 @@ struct Reading {
 struct Trial<'a> {
     world: &'a World,
     plant: Plant,
-    /// Decides the clients' requests, which are the same for both twins.
+    /// Decides the clients' requests, which are the same for both runs of a pair.
     rng: Rng,
     command: Bytes,
     calls: Vec<Call>,
+    pool: Option<Pool>,
+    /// The clients of the pool that have no open write, each after the time of its next.
+    resting: BTreeSet<(Duration, u32)>,
     ended: (Sender<Response>, Receiver<Response>),
 }
 
-pub(super) fn run(world: &World, is_naive: bool) -> Bills {
-    naive::IS_ON.set(is_naive);
-    let plant = Plant::of(world.costs, world.voters, world.groups);
+pub(super) fn run(world: &World) -> Bills {
+    run_tuned(world, |_| ())
+}
+
+/// Runs a world on nodes whose settings differ from the defaults.
+pub(super) fn run_tuned(world: &World, tune: impl Fn(&mut NodeSettings) + 'static) -> Bills {
+    let has_operator = matches!(world.disturbance, Disturbance::Drain { .. });
+    let tune = move |settings: &mut NodeSettings| {
+        // The plant's first transfer only sets the stage.
+        if !has_operator {
+            settings.leader_policy = settings.leader_policy.respect_transfer_for(Duration::ZERO);
+        }
+        tune(settings);
+    };
+    let plant = Plant::tuned(world.costs, world.voters, world.groups, Box::new(tune));
     let (rng, command) = (Rng::with_seed(world.seed), vec![1; world.command_bytes as usize].into());
-    let bills = Trial { world, plant, rng, command, calls: Vec::new(), ended: channel() }.run();
-    naive::IS_ON.set(false);
-    bills
+    let (calls, pool, resting) = Default::default();
+    Trial { world, plant, rng, command, calls, pool, resting, ended: channel() }.run()
 }
 
 impl Trial<'_> {
@@ -97,20 +128,36 @@ impl Trial<'_> {
         if let Disturbance::Replay(commands) = world.disturbance {
             self.fill_log(commands);
         }
+        // The phases of a pool must be long enough for each client to write.
+        let mut pool_timeout = Duration::ZERO;
+        if let Disturbance::DiskStall(Some(pool)) = world.disturbance {
+            self.start_pool(pool);
+            pool_timeout = pool.timeout;
+        }
+        let steady = STEADY.max(pool_timeout);
         self.offer(ms(1_000), world.interval);
-        let before = self.observe(STEADY);
+        let before = self.observe(steady);
         // The last writes of that phase must not meet the disturbance.
-        self.offer(ms(500) + 2 * world.latency(), world.interval);
+        self.offer(ms(500) + 2 * world.latency() + pool_timeout, world.interval);
         let start = self.reading();
         self.disturb();
         let ended = self.plant.now;
         let during = start..self.observe(world.recovery()).end;
-        let after = self.observe(STEADY);
-        self.wait(PATIENCE);
+        let after = self.observe(steady);
+        self.pool = None;
+        self.wait(PATIENCE.max(pool_timeout));
 
         let written = || self.calls.iter().filter(|it| it.outcome == Outcome::Written).map(|it| &it.time);
         let caught_up = written().filter(|it| it.start >= ended).map(|it| it.end).min();
+        let urgent = self.calls.iter().filter(|it| it.caller == Caller::Urgent).map(|it| self.time_of(it));
+        let is_drained = matches!(world.disturbance, Disturbance::Drain { .. });
+        let late = (start.time + ended) / 2..ended;
+        let failed = self.calls.iter().filter(|it| matches!(it.outcome, Outcome::Refused | Outcome::Unknown));
         Bills {
+            late_failures: failed.filter(|it| late.contains(&it.time.start)).count() as u64,
+            late_p99: self.p99(late, false),
+            urgent: urgent.max().unwrap_or_default(),
+            returned: if is_drained { self.plant.led_by(0) } else { 0 },
             before: self.bill(before),
             during: self.bill(during),
             after: self.bill(after),
@@ -163,7 +210,40 @@ impl Trial<'_> {
                 (0..writes).for_each(|_| self.write());
             }
             Disturbance::Overload(factor) => self.offer(length, self.world.work().div_f64(factor)),
+            Disturbance::DiskStall(_) => {
+                self.plant.disks_stall_until = self.plant.now + length;
+                self.offer(length, interval);
+            }
+            Disturbance::Import(pool, first) => {
+                self.plant.stalls.fill(first);
+                self.start_pool(pool);
+                self.offer(length, interval);
+                self.pool = None;
+            }
+            Disturbance::Flood { earlier, idle, writes } => {
+                (0..earlier).for_each(|_| self.write());
+                while self.calls.iter().rev().any(|call| call.time.end == Duration::MAX) {
+                    self.wait(ms(5));
+                }
+                self.wait(idle);
+                (0..writes).for_each(|_| self.write());
+                for _ in 0..4 {
+                    self.wait(length / 4);
+                    self.write_as(Caller::Urgent);
+                }
+            }
+            Disturbance::Drain { factor, is_shared } => {
+                self.plant.transfer_all(1);
+                self.offer(length, interval);
+                self.plant.costs.apply[1..if is_shared { 3 } else { 2 }].fill(costs.apply[1].mul_f64(factor));
+                self.offer(length, interval);
+            }
         }
+    }
+
+    fn start_pool(&mut self, pool: Pool) {
+        self.resting = (0..pool.clients).map(|client| (self.plant.now, client)).collect();
+        self.pool = Some(pool);
     }
 
     fn reading(&self) -> Reading {
@@ -189,10 +269,12 @@ impl Trial<'_> {
     fn offer(&mut self, time: Duration, interval: Duration) {
         let end = self.plant.now + time;
         while self.plant.now < end {
-            self.write();
+            if self.pool.is_none_or(|pool| !pool.is_alone) {
+                self.write();
+            }
             if self.rng.u8(..5) == 0 {
-                let done = self.begin(Outcome::Read);
-                self.ask(Request::read(ReadMode::Quorum, move |_| done(Outcome::Read)));
+                let done = self.begin(Caller::Usual, Outcome::Read);
+                self.ask(Caller::Usual, Request::read(ReadMode::Quorum, move |_| done(Outcome::Read)));
             }
             let pause = interval.mul_f64(0.5 + self.rng.f64());
             self.wait(pause.min(end - self.plant.now));
@@ -200,51 +282,81 @@ impl Trial<'_> {
     }
 
     fn write(&mut self) {
-        let done = self.begin(Outcome::Unknown);
-        self.ask(Request::write(self.command.clone(), move |result| {
+        self.write_as(Caller::Usual);
+    }
+
+    fn write_as(&mut self, caller: Caller) {
+        let done = self.begin(caller, Outcome::Unknown);
+        let policy = WritePolicy::new().urgent(caller == Caller::Urgent);
+        let write = Request::write_with(self.command.clone(), policy, move |result| {
             done(match result {
-                Ok(()) => Outcome::Written,
+                Ok(_) => Outcome::Written,
                 Err(WriteError::Unknown(_)) => Outcome::Unknown,
                 Err(_) => Outcome::Refused,
             });
-        }));
+        });
+        self.ask(caller, write);
     }
 
     /// Records a request with its outcome if there is no response. Returns the function that ends it.
-    fn begin(&mut self, outcome: Outcome) -> impl FnOnce(Outcome) + Send + use<> {
+    fn begin(&mut self, caller: Caller, outcome: Outcome) -> impl FnOnce(Outcome) + Send + use<> {
         let (number, sender) = (self.calls.len(), self.ended.0.clone());
-        self.calls.push(Call { time: self.plant.now..Duration::MAX, outcome });
+        self.calls.push(Call { time: self.plant.now..Duration::MAX, outcome, caller });
         move |outcome| sender.send((number, outcome)).unwrap_or_default()
     }
 
-    fn ask(&mut self, request: Request<Count>) {
-        let node = *self.rng.choice(&self.world.clients).unwrap();
-        let request = request.in_group(GroupId(self.rng.u64(..self.world.groups)));
-        self.plant.ask(node, request.deadline(self.plant.now + self.world.timeout));
+    fn ask(&mut self, caller: Caller, request: Request<Count>) {
+        let (node, timeout, group) = match (caller, self.pool) {
+            (Caller::Pooled(client), Some(pool)) => {
+                (pool.node, pool.timeout, u64::from(client) % self.world.groups)
+            }
+            _ => {
+                let node = *self.rng.choice(&self.world.clients).unwrap();
+                (node, self.world.timeout, self.rng.u64(..self.world.groups))
+            }
+        };
+        self.plant.ask(node, request.in_group(GroupId(group)).deadline(self.plant.now + timeout));
     }
 
     /// Lets time pass, and times the responses to 5 ms.
     fn wait(&mut self, time: Duration) {
         let end = self.plant.now + time;
         while self.plant.now < end {
+            while let Some(&(_, client)) = self.resting.first().filter(|(at, _)| *at <= self.plant.now)
+                && self.pool.is_some()
+            {
+                self.resting.pop_first();
+                self.write_as(Caller::Pooled(client));
+            }
             self.plant.run(ms(5).min(end - self.plant.now));
             for (number, outcome) in self.ended.1.try_iter() {
                 self.calls[number].time.end = self.plant.now;
                 self.calls[number].outcome = outcome;
+                if let (Caller::Pooled(client), Some(pool)) = (self.calls[number].caller, self.pool) {
+                    // The pool doesn't use `rng`, because its number of writes depends on the nodes.
+                    let pause = pool.backoff * (2 * client + 1) / pool.clients;
+                    self.resting
+                        .insert((self.plant.now + pause * u32::from(outcome != Outcome::Written), client));
+                }
             }
         }
+    }
+
+    fn time_of(&self, call: &Call) -> Duration {
+        call.time.end.min(self.plant.now) - call.time.start
+    }
+
+    fn p99(&self, phase: Range<Duration>, of_reads: bool) -> Duration {
+        let counts = |it: &&Call| phase.contains(&it.time.start) && (it.outcome == Outcome::Read) == of_reads;
+        let mut times = Vec::from_iter(self.calls.iter().filter(counts).map(|it| self.time_of(it)));
+        times.sort_unstable();
+        times.get(times.len() * 99 / 100).copied().unwrap_or_default()
     }
 
     fn bill(&self, Range { start, end }: Range<Reading>) -> Bill {
         let phase = start.time..end.time;
         let begun = || self.calls.iter().filter(|it| phase.contains(&it.time.start));
         let count = |outcome| begun().filter(|it| it.outcome == outcome).count() as u64;
-        let p99 = |of_reads: bool| {
-            let calls = begun().filter(|it| (it.outcome == Outcome::Read) == of_reads);
-            let mut times = Vec::from_iter(calls.map(|it| it.time.end.min(self.plant.now) - it.time.start));
-            times.sort_unstable();
-            times.get(times.len() * 99 / 100).copied().unwrap_or_default()
-        };
         let written = self.calls.iter().filter(|it| it.outcome == Outcome::Written).map(|it| it.time.end);
         let mut ends =
             Vec::from_iter(written.filter(|it| phase.contains(it)).chain([phase.start, phase.end]));
@@ -254,8 +366,8 @@ impl Trial<'_> {
             refused: count(Outcome::Refused),
             unknown: count(Outcome::Unknown),
             longest_pause: ends.windows(2).map(|it| it[1] - it[0]).max().unwrap(),
-            write_p99: p99(false),
-            read_p99: p99(true),
+            write_p99: self.p99(phase.clone(), false),
+            read_p99: self.p99(phase.clone(), true),
             sent_per_write: (end.sent_bytes - start.sent_bytes) / count(Outcome::Written).max(1),
             file_reads: end.file_reads - start.file_reads,
             elections: end.terms - start.terms,
