@@ -44,6 +44,11 @@ impl Backoff {
         repeats
     }
 
+    /// Returns whether to ask in this tick if the request is lost, because its repetition is due.
+    pub(super) fn needs_probe(&self) -> bool {
+        self.waited.checked_sub(self.due).is_some_and(|late| late.is_multiple_of(FIRST_PAUSE))
+    }
+
     pub(super) fn has_repeated(&self) -> bool {
         self.repetitions > 0
     }

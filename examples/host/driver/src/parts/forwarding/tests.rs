@@ -130,3 +130,31 @@ fn a_large_batch_is_repeated_rarely() {
     let mut backoff = Backoff::new(1 << 20);
     assert_eq!(Vec::from_iter((1..=200).filter(|_| backoff.tick(true))), [18, 52, 118]);
 }
+
+/// Returns the id and the number of commands of each request within these ticks.
+fn sent(part: &mut Forwarding, ticks: u64) -> Vec<(u64, usize)> {
+    let mut out = Outbox::new();
+    (0..ticks).for_each(|_| part.tick(10, &peers(), &mut out));
+    let request = |(_, relay)| match relay {
+        Relay::Propose { id, commands, .. } => (id, commands.len()),
+        other => panic!("{other:?}"),
+    };
+    out.into_iter().map(request).collect()
+}
+
+#[test]
+fn each_copy_of_a_batch_needs_the_reply_to_a_probe_that_was_sent_after_the_last() {
+    const COMMANDS: usize = SMALL_BATCH + 1;
+    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
+    let _outcomes = forward(&mut part, &[0; COMMANDS]);
+    assert_eq!(sent(&mut part, 6), [(2, 0), (3, 0), (4, 0)]);
+    part.on_unsent(id(2), &Relay::Propose { id: 4, term: TERM, commands: Vec::new() });
+    part.on_refused(id(2), 99, Refusal::NotLeader);
+    assert_eq!(sent(&mut part, 2), [(5, 0)], "neither is a reply to this process");
+    part.on_refused(id(2), 2, Refusal::NotLeader);
+    assert_eq!(sent(&mut part, 1), [(1, COMMANDS)]);
+    part.on_refused(id(2), 5, Refusal::NotLeader);
+    assert_eq!(sent(&mut part, 2), [(6, 0)], "the copy may be queued behind these probes");
+    part.on_refused(id(2), 6, Refusal::NotLeader);
+    assert_eq!((sent(&mut part, 1), part.len()), (vec![(1, COMMANDS)], COMMANDS));
+}
