@@ -15,10 +15,15 @@ use std::time::Duration;
 /// | a state machine that is over a second behind | has applied more, and is less than a second behind | 3 s |
 /// | a state machine that always has 100 ms of work | applies commands four times as fast | 3 s |
 /// | syncs of 40 ms or more, in five seconds with writes | syncs four times as fast | 7 s |
-/// | a lower [priority](LeaderPolicy::priority) | has none of these problems | 10 s |
+/// | a lower [priority](LeaderPolicy::priority) | has none of these problems, and isn't both busy and twice as slow | 10 s |
 ///
 /// That voter must reach a majority. In the last four cases the leader still works, so the voter must also
-/// reach every member that the leader reaches.
+/// reach every member that the leader reaches. A node is *busy* if its state machine has 100 ms of work.
+///
+/// An operator who moves leadership away from a node may be about to stop it. So
+/// [for a while](LeaderPolicy::respect_transfer_for), the rules above choose any other voter first. They
+/// choose that node only if the group can't work otherwise: in the first three cases, or if the leader's
+/// state machine is 10 s behind.
 ///
 /// Leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
 /// without a target, after the leader's removal, and when a lost leader is replaced early.
@@ -27,9 +32,11 @@ use std::time::Duration;
 ///
 /// - **A process asks the same peer to lead a group at most 11 times in an hour.** The pause begins at 10 s
 ///   and doubles up to 640 s, until an hour passes without a request. Only a leader with a full disk always
-///   asks again after 10 s, or at once after a requested transfer to it, because it refuses all writes. While
-///   no node's condition changes, leadership never returns to a node that gave it up. The pauses take
-///   precedence over the times in the table.
+///   asks again after 10 s, or at once after a requested transfer to it, because it refuses all writes. The
+///   pauses take precedence over the times in the table.
+/// - While no node's condition changes, leadership never returns to a node that gave it up. The load is part
+///   of that condition: a preferred node with a slow state machine gets leadership back after 10 s in which
+///   it keeps up, and can lose it again under the next load. Only the pauses limit such moves.
 /// - If the election timeout is longer than a second, the fixed delays and pauses grow in proportion.
 /// - Only writes measure a disk. In an idle cluster, a disk keeps its last rating until its node restarts. A
 ///   sleeping group acts on a new rating when it wakes.
@@ -70,8 +77,9 @@ impl LeaderPolicy {
     }
 
     /// Sets how long this node ignores priorities after a requested transfer has made it the leader, so that
-    /// an operator can work on the previous one. That ends early when the previous leader disconnects.
-    /// Default 5 minutes.
+    /// an operator can work on the previous one. For as long, this node avoids that node if it must give
+    /// leadership up, also in later terms. Both end early when the previous leader disconnects. Default 5
+    /// minutes.
     pub fn respect_transfer_for(self, respect_transfer_for: Duration) -> LeaderPolicy {
         LeaderPolicy { respect_transfer_for, ..self }
     }

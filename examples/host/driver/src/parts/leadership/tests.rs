@@ -24,6 +24,8 @@ struct Model {
     now: Duration,
     is_idle: bool,
     transfers_fail: bool,
+    /// The number of transfers that an operator has requested.
+    drains: u64,
     /// The time, the leader and its target, and the reason.
     requests: Vec<(Duration, [usize; 2], Reason)>,
 }
@@ -60,6 +62,17 @@ impl Model {
         (report.disk_wait, report.machine_wait) = ((fault == 3).into(), (fault == 4).into());
     }
 
+    fn term(&self) -> Term {
+        Term::new(1 + self.drains + self.requests.len() as u64)
+    }
+
+    /// Moves leadership from the first node to the second, as an operator would.
+    fn drain(&mut self) {
+        (self.leader, self.drains) = (1, self.drains + 1);
+        self.nodes[0].report.requested_term = self.term();
+        self.run(3);
+    }
+
     fn run(&mut self, seconds: u64) {
         (0..2 * seconds).for_each(|_| self.tick());
     }
@@ -67,7 +80,7 @@ impl Model {
     fn tick(&mut self) {
         self.now += TICK;
         let sent: Vec<_> = self.nodes.iter().map(|node| node.sent.clone()).collect();
-        let (leader, term) = (self.leader, Term::new(1 + self.requests.len() as u64));
+        let (leader, term) = (self.leader, self.term());
         for (at, node) in self.nodes.iter_mut().enumerate() {
             if !self.is_idle {
                 node.syncs.record(self.now, Duration::from_millis(node.sync_ms));
@@ -82,7 +95,7 @@ impl Model {
             }
             let follower = |(other, report)| Follower {
                 id: NodeId::new(other as u64 + 1).unwrap(),
-                matched: Index::new(1),
+                matched: Index::new(2),
                 stranded: 0,
                 report: Some(report),
             };
@@ -190,4 +203,75 @@ fn noise_causes_no_transfer() {
         model.is_idle = false;
     }
     assert_eq!(model.requests, []);
+}
+
+/// Gives a node each problem that doesn't stop its group, and each that does.
+const SLOWING: [fn(&mut Node); 3] = [
+    |it| it.sync_ms = 300,
+    |it| it.report.lagging = true,
+    |it| (it.report.command_cost, it.report.commit) = (Some(Duration::from_millis(500)), Index::new(2)),
+];
+const STOPPING: [fn(&mut Node); 5] = [
+    |it| it.report.disk_full = true,
+    |it| it.report.disk_wait = 1,
+    |it| it.report.machine_wait = 1,
+    |it| it.report.unreadable = true,
+    |it| (it.report.lagging, it.report.commit) = (true, Index::new(2)),
+];
+
+/// Returns nodes whose first is preferred but drained. The second has applied less than the others.
+fn drained() -> Model {
+    let mut model = Model::with_priorities([1, 0, 0]);
+    for (Node { report, .. }, index) in model.nodes.iter_mut().zip([2, 1, 2].map(Index::new)) {
+        (report.commit, report.applied) = (index, index);
+        report.command_cost = Some(Duration::from_millis(1));
+    }
+    model.run(3);
+    model.drain();
+    model
+}
+
+#[test]
+fn a_drained_node_is_passed_over_also_by_the_next_leader_until_the_time_is_up() {
+    for (number, problem) in SLOWING.iter().chain(&STOPPING).enumerate() {
+        let mut model = drained();
+        problem(&mut model.nodes[1]);
+        model.run(290);
+        assert_eq!((model.leader, model.requests.len()), (2, 1), "problem {number}");
+        model.run(10);
+        assert_eq!(model.leader, 0, "problem {number}");
+    }
+}
+
+#[test]
+fn a_drained_node_leads_again_only_if_the_group_cannot_work_otherwise() {
+    for (number, problem) in SLOWING.iter().chain(&STOPPING).enumerate() {
+        let mut model = drained();
+        model.nodes[2].report.catching_up = true;
+        model.run(2);
+        problem(&mut model.nodes[1]);
+        model.run(20);
+        assert_eq!(model.leader, usize::from(number < SLOWING.len()), "problem {number}");
+    }
+}
+
+#[test]
+fn a_drained_node_counts_again_after_its_restart() {
+    let mut model = drained();
+    model.nodes[0].report.requested_term = Term::ZERO;
+    model.run(13);
+    assert_eq!(model.leader, 0);
+}
+
+#[test]
+fn a_preferred_node_that_is_slow_gets_leadership_back_only_once_it_is_no_longer_busy() {
+    let mut model = Model::with_priorities([1, 0, 0]);
+    for (Node { report, .. }, millis) in model.nodes.iter_mut().zip([500, 50, 50]) {
+        (report.commit, report.command_cost) = (Index::new(1), Some(Duration::from_millis(millis)));
+    }
+    model.run(3_600);
+    assert_eq!((model.leader, model.requests.len()), (1, 1));
+    model.nodes[0].report.applied = Index::new(1);
+    model.run(12);
+    assert_eq!(model.leader, 0);
 }
