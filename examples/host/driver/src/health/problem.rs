@@ -77,7 +77,8 @@ kinds! {
     DiskNearlyFull = "disk_nearly_full",
     /// A warning: a second process has the id of another member, and takes its place if that one stops.
     Duplicate = "duplicate",
-    /// A warning: the node has refused all writes of its clients as overloaded for five seconds or more.
+    /// A warning: the node has refused all writes of its clients as overloaded for five seconds or more, or
+    /// a tenth of them for ten to fifteen seconds.
     Overloaded = "overloaded",
     /// A kind that only a later version knows.
     #[serde(other)]

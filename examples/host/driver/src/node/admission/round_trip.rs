@@ -22,6 +22,10 @@ impl RoundTrip {
         self.time.unwrap_or(MAX_DELAY)
     }
 
+    pub(super) fn is_known(&self) -> bool {
+        self.time.is_some()
+    }
+
     /// Returns whether to begin a read now. A read may be lost, so none waits for an earlier one.
     pub(super) fn take_due(&mut self, now: Duration) -> bool {
         let is_due = now >= self.asked_at + MAX_DELAY;

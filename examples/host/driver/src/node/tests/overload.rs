@@ -1,17 +1,15 @@
 //! Offers more writes than a cluster can take.
 
+mod limit;
 mod plant;
+mod seams;
 mod worlds;
 
-use self::plant::{Costs, Plant};
+use self::plant::{Costs, Plant, ms};
 use super::*;
 
 const SECOND: GroupId = GroupId(1);
 const STEP: Duration = ms(100);
-
-const fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
 
 /// Allows for 100 commands a second.
 fn slow_machines() -> Costs {
@@ -208,6 +206,26 @@ fn a_slight_overload_costs_few_unknown_outcomes() {
     assert!(tally.refused > 0 && tally.unknown < 25, "{tally:?}");
 }
 
+/// The burst is the first write of its group, so only a read shows that the round trip is short.
+#[test]
+fn the_time_of_a_slow_burst_does_not_pass_for_the_round_trip() {
+    let mut plant = Plant::new(Costs { delay: ms(1), link_byte: ms(1) / 100, ..Costs::default() });
+    let unknown = [150, 1_500].map(|writes| {
+        let (sender, results) = channel();
+        for sender in vec![sender; writes] {
+            let write = Request::write(vec![1; 2_000], move |it| drop(sender.send(it)));
+            plant.ask(0, write.in_group(SECOND));
+        }
+        let mut ended = Vec::new();
+        while ended.len() < writes {
+            plant.run(STEP);
+            ended.extend(results.try_iter());
+        }
+        ended.iter().filter(|it| matches!(it, Err(WriteError::Unknown(_)))).count()
+    });
+    assert!(unknown[0] == 0 && unknown[1] < 30, "{unknown:?}");
+}
+
 #[test]
 fn busy_nodes_share_the_capacity() {
     let costs = Costs { apply: [ms(50); 3], spread: 0.5, delay: ms(1) / 2, sync: ms(1), ..Costs::default() };
@@ -270,6 +288,28 @@ fn health_warns_while_a_node_refuses_all_writes() {
     };
     plant.costs.apply = [ms(10_000); 3];
     assert_eq!([30, 60, 30].map(|steps| warns_after(&mut plant, steps)), [false, true, false]);
+}
+
+/// The hasty writes time out behind the patient ones, and never get to the front of the queue.
+#[test]
+fn health_warns_while_a_node_refuses_a_large_share_of_its_writes() {
+    for (writes, timeouts) in [(20, vec![ms(1_000)]), (10, vec![ms(500), ms(60_000), ms(60_000)])] {
+        let mut plant = Plant::of(slow_machines(), 1, 1);
+        let warns_after = |plant: &mut Plant, writes, steps| {
+            for _ in 0..steps {
+                for timeout in timeouts.iter().cycle().take(writes) {
+                    plant.ask(0, Request::write("", drop).deadline(plant.now + *timeout));
+                }
+                plant.run(STEP);
+            }
+            assert!(plant.nodes[0].health().is_healthy());
+            plant.nodes[0].health().has(ProblemKind::Overloaded)
+        };
+        (0..900).for_each(|_| plant.ask(0, Request::write("", drop).deadline(plant.now + ms(60_000))));
+        assert!(!warns_after(&mut plant, writes, 40));
+        assert!(warns_after(&mut plant, writes, 160));
+        assert!(!warns_after(&mut plant, 1, 200));
+    }
 }
 
 #[test]

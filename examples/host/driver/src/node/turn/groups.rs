@@ -31,14 +31,14 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn new(election_timeout: Duration) -> Groups {
+    pub(crate) fn new(election_timeout: Duration, max_writes_in_flight: Option<usize>) -> Groups {
         Groups {
             all: BTreeMap::new(),
             awake: BTreeSet::new(),
             due: Vec::new(),
             unusable: Vec::new(),
             queued_bytes: 0,
-            turns: Turns::new(election_timeout),
+            turns: Turns::new(election_timeout, max_writes_in_flight),
             listening: 0,
         }
     }

@@ -159,8 +159,8 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
         assert!(!it.meter.admits(ahead, ahead.work - JITTER, times, now));
         assert!(!it.meter.admits(ahead, TIMEOUT, times, now + times.usual + MAX_LAG + JITTER));
         it.meter.on_timeout(TIMEOUT, now);
-        assert!(it.meter.admits(ahead, 2 * ahead.work, times, now));
-        assert_eq!(it.meter.admits(ahead, ahead.work, times, now), ahead.work <= 2 * times.usual);
+        assert!(it.meter.admits(ahead, ahead.work, times, now), "an overload takes no share away");
+        assert!(!it.meter.admits(ahead, ahead.work - JITTER, times, now));
     });
 }
 
@@ -174,4 +174,45 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
     meter.advance(true, times(Duration::ZERO), TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
+}
+
+/// Returns the seconds in which a full queue is probed. Each probe fails at once, unless `is_pool`.
+fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
+    let (mut meter, second) = (Meter { is_full: true, ..Meter::default() }, Duration::from_secs(1));
+    meter.on_timeout(second, Duration::ZERO);
+    let is_probed = |at: &u64| {
+        let now = Duration::from_secs(*at);
+        if !stall.contains(at) {
+            meter.on_finished(1, meter.start(now - second / 10), now);
+        }
+        meter.advance(false, times(Duration::ZERO), now);
+        let is_probed = !meter.sheds(second / 2, second / 2);
+        if !(is_pool && is_probed) {
+            assert!(meter.sheds(second * 9 / 10, second / 10), "even a probe keeps a margin");
+            meter.on_timeout(second, now);
+        }
+        is_probed
+    };
+    (1..400).filter(is_probed).collect()
+}
+
+#[test]
+fn an_overload_is_probed_soon_after_a_stall_and_ever_more_rarely_if_it_lasts() {
+    assert_eq!(probes(0..0, false), [33, 162, 291]);
+    assert_eq!(probes(1..6, false), [8, 137, 266, 395]);
+    assert_eq!(probes(200..206, false), [33, 162, 208, 337]);
+    assert_eq!(probes(1..6, true), Vec::from_iter(8..400));
+}
+
+#[test]
+fn a_stall_also_explains_an_overload_that_begins_after_it() {
+    let (mut meter, second) = (Meter { is_full: true, ..Meter::default() }, Duration::from_secs(1));
+    meter.advance(false, times(Duration::ZERO), 6 * second);
+    meter.on_timeout(TIMEOUT, 9 * second);
+    let sheds = [29, 30].map(|at| {
+        meter.on_finished(1, meter.start(at * second), at * second);
+        meter.advance(false, times(Duration::ZERO), at * second);
+        meter.sheds(5 * second, 5 * second)
+    });
+    assert_eq!(sheds, [true, false]);
 }
