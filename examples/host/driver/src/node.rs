@@ -16,7 +16,7 @@ pub(crate) mod engine;
 #[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod admin;
 pub(crate) mod admission;
-mod calls;
+pub(crate) mod calls;
 #[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod files;
 #[expect(missing_docs, reason = "only `internal` exports them")]

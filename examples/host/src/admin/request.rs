@@ -28,7 +28,7 @@ pub enum Request {
     Members,
     /// [Adds, changes or replaces](crate::Host::set_member_with) a member.
     SetMember(Member),
-    /// [Removes](crate::Host::remove) a member. Refuses a node that isn't one.
+    /// [Removes](crate::Host::remove) a member. Unlike that method, it refuses a node that isn't one.
     Remove {
         /// The member.
         id: NodeId,

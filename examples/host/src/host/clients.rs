@@ -9,3 +9,4 @@ pub(super) mod events;
 
 pub(super) mod call_options;
 pub(super) mod calls;
+mod waiting;

@@ -7,10 +7,10 @@ mod rounds;
 use std::sync::Mutex;
 use std::time::Instant;
 
+use raft_core::ReadError;
 use raft_driver::GroupId;
 use raft_driver::driver::View;
-use raft_driver::internal::{AnyMachine, GroupHandle, Progress, members};
-use raft_proto::{ConfState, Index, NodeId};
+use raft_driver::internal::{AnyMachine, Condition, GroupHandle, Progress, ReadAttempts, Summary};
 use tokio::sync::{mpsc, watch};
 
 use self::readers::Readers;
@@ -20,27 +20,17 @@ use super::request::Call;
 /// The state of a group that changes rarely.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
-    pub(super) view: View,
-    pub(super) members: ConfState,
-    /// Whether this node leads, and has applied all entries of earlier terms.
-    pub(super) is_established: bool,
+    pub(super) summary: Summary,
     pub(super) has_ended: bool,
-    /// The commit index when this node first had full standing since its start.
-    pub(super) complete_at: Option<Index>,
     /// The time since which the view has had no leader.
     pub(super) leaderless_since: Option<Instant>,
 }
 
 impl Published {
-    pub(super) fn set_view(&mut self, view: View) {
+    pub(super) fn set(&mut self, summary: Summary) {
         self.leaderless_since =
-            view.leader.is_none().then(|| self.leaderless_since.unwrap_or_else(Instant::now));
-        self.view = view;
-    }
-
-    /// Returns whether the members are known, and this node isn't one of them.
-    pub(super) fn excludes(&self, id: NodeId) -> bool {
-        !self.members.voters.is_empty() && members(&self.members).all(|member| member != id)
+            summary.view.leader.is_none().then(|| self.leaderless_since.unwrap_or_else(Instant::now));
+        self.summary = summary;
     }
 }
 
@@ -57,16 +47,10 @@ pub(crate) struct SharedGroup {
 
 impl SharedGroup {
     pub(super) fn new(group: GroupHandle) -> SharedGroup {
-        let GroupHandle { id, view, machine } = group;
+        let GroupHandle { id, summary, machine } = group;
         machine.check_in_parallel(checks::check_all);
-        let published = Published {
-            view,
-            members: ConfState::default(),
-            is_established: false,
-            has_ended: false,
-            complete_at: None,
-            leaderless_since: view.leader.is_none().then(Instant::now),
-        };
+        let leaderless_since = summary.view.leader.is_none().then(Instant::now);
+        let published = Published { summary, has_ended: false, leaderless_since };
         let progress = watch::Sender::<Progress>::default();
         let observed = progress.clone();
         machine.mailbox.observe(move |new| {
@@ -88,17 +72,23 @@ impl SharedGroup {
         }
     }
 
-    /// Returns whether the state machine has the group's data, however old. It lacks the data while the node
-    /// is empty, catches up, or replays its log.
-    pub(super) fn has_data(&self) -> bool {
-        let complete_at = self.published.borrow().complete_at;
-        complete_at.is_some_and(|index| self.progress.borrow().applied >= index)
+    /// Returns the view, and the condition that decides about a request.
+    #[inline]
+    pub(super) fn state(&self) -> (View, Condition) {
+        let summary = &self.published.borrow().summary;
+        (summary.view, summary.condition())
     }
 
-    /// Waits until the state machine [has the data](SharedGroup::has_data), or the group has ended.
+    /// Checks whether the state machine has the group's data, however old.
+    pub(super) fn confirm_stale(&self) -> Result<(), ReadError> {
+        let (_, condition) = self.state();
+        ReadAttempts::confirm_stale(condition, self.progress.borrow().applied)
+    }
+
+    /// Waits until the state machine [has the data](SharedGroup::confirm_stale), or the group has ended.
     pub(super) async fn await_data(&self) {
         let (mut published, mut progress) = (self.published.subscribe(), self.progress.subscribe());
-        while !self.has_data() && !self.published.borrow().has_ended {
+        while self.confirm_stale().is_err() && !self.published.borrow().has_ended {
             tokio::select! {
                 _ = published.changed() => {}
                 _ = progress.changed() => {}

@@ -35,7 +35,8 @@ use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known};
 use crate::machine::Profile;
 use crate::neighbours::Neighbours;
 
-/// All state and all decisions of a node. It doesn't know the type of the state machine.
+/// The state of a node, and its decisions about groups, peers and files. It doesn't know the type of the
+/// state machine.
 pub struct Engine {
     profile: Profile,
     settings: Arc<NodeSettings>,

@@ -257,6 +257,7 @@ fn a_failed_write_says_whether_it_may_take_effect() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
     assert_eq!(world.write(follower, ""), Err(WriteError::Refused("it is empty".to_owned())));
+    assert_eq!(world.write(leader, "").unwrap_err().to_string(), "the command was refused: it is empty");
     assert!(matches!(world.write(leader, vec![0; MAX_COMMAND + 1]), Err(WriteError::TooLarge { .. })));
     world.loses = Box::new(|_| true);
     let (start, stopped) = (world.now, world.begin(follower, |done| Request::write("a", done)));

@@ -117,7 +117,8 @@ impl WriteOptions {
         WriteOptions { fail_fast, ..self }
     }
 
-    /// Never retries, so the write fails at once if no leader is known. Default false.
+    /// Never retries, so the write fails at once if no leader is known. An empty node that knows its leader
+    /// still waits for the data. Default false.
     pub fn single_attempt(self, single_attempt: bool) -> WriteOptions {
         WriteOptions { single_attempt, ..self }
     }

@@ -9,9 +9,9 @@ use raft_driver::internal::{Progress, Query, Untyped};
 use raft_proto::{ConfState, Index, Term};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::host::handle::{Boxed, Host};
+use crate::host::handle::{Boxed, Host, RETRY};
 use crate::host::shared_group::Published;
 
 /// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
@@ -59,7 +59,7 @@ impl Events {
     /// leader. No event is lost if you cancel the call.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
-            let now = self.published.borrow_and_update().clone();
+            let Published { summary: now, has_ended, .. } = self.published.borrow_and_update().clone();
             let Progress { applied, restored } = *self.progress.borrow_and_update();
             if self.view.replace(now.view) != Some(now.view) {
                 return Some(Event::View(now.view));
@@ -69,7 +69,7 @@ impl Events {
                 return Some(Event::Restored(restored));
             } else if self.follows_progress && self.applied.replace(applied) != Some(applied) {
                 return Some(Event::Applied(applied));
-            } else if now.has_ended {
+            } else if has_ended {
                 return None;
             }
             tokio::select! {
@@ -100,7 +100,7 @@ impl<M: Machine> Host<M> {
     async fn can_lose_a_node(&self) -> Option<bool> {
         self.confirm_once(ReadMode::Quorum, self.deadline()).await.ok()?;
         let commit = self.query(Query::Commit).await?;
-        let members = self.group.published.borrow().members.clone();
+        let members = self.group.published.borrow().summary.members.clone();
         let mut missing = members.voters.clone();
         let spared = missing.len().saturating_sub(missing.len() / 2 + 2);
         let has_other_groups = self.has_other_groups().await;
@@ -171,7 +171,7 @@ impl<M: Machine> Host<M> {
 
     /// Returns the current role, term and leader. A node that has ended is a follower without a leader.
     pub fn view(&self) -> View {
-        self.group.published.borrow().view
+        self.group.published.borrow().summary.view
     }
 }
 
@@ -182,7 +182,8 @@ fn ready(host: Host<Untyped>) -> Boxed<'static, Result<(), String>> {
             if host.can_lose_a_node().await == Some(true) {
                 return Ok(());
             }
-            if !host.may_retry(before, host.deadline()).await && host.group.published.borrow().has_ended {
+            let _ = timeout(RETRY, host.when(|now| now.view != before)).await;
+            if host.when(|now| now.view.leader.is_some()).await.is_none() {
                 break;
             }
         }

@@ -74,7 +74,7 @@ fn supervise(host: Host<Untyped>) -> SyncBoxed<'static, ()> {
     Box::pin(async move {
         let Err(reason) = host.ended().await else { return };
         last_words(format!("the node failed: {reason}")).await;
-        let voters = host.node.first.published.borrow().members.voters.len();
+        let voters = host.node.first.published.borrow().summary.members.voters.len();
         if host.node.directory.restart_helps(voters) {
             last_words(format!("can't restart for a repair: {}", restart_process())).await;
         }

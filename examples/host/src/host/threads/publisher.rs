@@ -22,30 +22,22 @@ impl Publisher {
         Publisher { shared, led_by: None }
     }
 
-    pub(super) fn publish(
-        &mut self,
-        Summary { view, members, is_established, complete_at }: Summary,
-        measured: &Measured,
-    ) {
+    pub(super) fn publish(&mut self, summary: Summary, measured: &Measured) {
+        let view = summary.view;
         let led_by = view.leader.map(|leader| (leader, view.term));
         // A node whose campaign fails knows no leader meanwhile.
         if led_by.is_some() && std::mem::replace(&mut self.led_by, led_by) != led_by {
             measured.leader_changed();
         }
-        self.shared.published.send_modify(|now| {
-            now.set_view(view);
-            now.members = members;
-            now.is_established = is_established;
-            now.complete_at = complete_at;
-        });
+        self.shared.published.send_modify(|now| now.set(summary));
     }
 }
 
 impl Drop for Publisher {
     fn drop(&mut self) {
         self.shared.published.send_modify(|now| {
-            now.set_view(View { role: RoleKind::Follower, leader: None, ..now.view });
-            now.is_established = false;
+            let view = View { role: RoleKind::Follower, leader: None, ..now.summary.view };
+            now.set(Summary { view, is_established: false, ..now.summary.clone() });
             now.has_ended = true;
         });
         self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();

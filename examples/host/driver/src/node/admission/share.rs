@@ -1,9 +1,9 @@
 //! Divides a node's memory for requests, so that no kind of them crowds out the others.
 
 /// The bytes of the writes that wait in one group.
-pub const MAX_BYTES: usize = 1 << 30;
+pub(crate) const MAX_BYTES: usize = 1 << 30;
 /// The approximate memory of a waiting write without its command, in bytes.
-pub const OVERHEAD: usize = 512;
+pub(crate) const OVERHEAD: usize = 512;
 
 /// Returns whether a user that holds `own` of a `total` may take more. Each may hold as much as is left of
 /// twice the `limit`. So a single user gets the limit, and a further one always finds room.

@@ -1,100 +1,83 @@
-//! A write in progress. [`WriteRetries`] decides about its attempts.
+//! A write in progress. [`WriteAttempts`] decides about its attempts.
 
 use std::task::Poll;
 
-use bytes::Bytes;
-use raft_core::ProposeError;
-
 use super::context::{Class, Context, Next, OpenRequest, Pending, Scope, no_group};
-use crate::driver::{Write, WriteError, WriteRetries};
+use crate::driver::{Write, WriteError};
 use crate::machine::Machine;
 use crate::request::answer::WriteResult;
-use crate::request::attempt::{Attempt, Claim};
+use crate::request::attempt::Claim;
+use crate::request::condition::Step;
+use crate::request::write::Applied;
+use crate::request::write_attempts::{Interruption, WriteAttempts};
 
 /// The number of commands that a turn checks itself. A job checks the others, because `check` may be slow.
 const CHECKS_PER_TURN: usize = 8;
 
-const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
-const UNFINISHED: WriteError =
-    WriteError::Unknown("the write was not applied on this node in time; it may be committed nevertheless");
 type Callback<T> = Box<dyn FnOnce(WriteResult<T>) + Send>;
 
 pub(crate) struct Writing<M: Machine> {
-    command: Bytes,
-    retries: WriteRetries,
-    is_urgent: bool,
-    is_checked: bool,
+    attempts: WriteAttempts,
     pending: Option<(Pending<WriteResult<M::Output>>, Claim)>,
-    /// The outcome of the last attempt.
-    last: Option<WriteResult<M::Output>>,
+    /// Whether a leader was known when the last attempt began.
+    has_leader: bool,
+    applied: Option<Applied<M::Output>>,
     done: Option<Callback<M::Output>>,
 }
 
 impl<M: Machine> Writing<M> {
-    pub(crate) fn new(
-        command: Bytes,
-        retries: WriteRetries,
-        is_urgent: bool,
-        done: Callback<M::Output>,
-    ) -> Writing<M> {
-        Writing {
-            command,
-            retries,
-            is_urgent,
-            is_checked: false,
-            pending: None,
-            last: None,
-            done: Some(done),
-        }
+    pub(crate) fn new(attempts: WriteAttempts, done: Callback<M::Output>) -> Writing<M> {
+        Writing { attempts, pending: None, has_leader: false, applied: None, done: Some(done) }
     }
 
-    fn on_ended(&mut self, outcome: WriteResult<M::Output>) -> Next {
-        let last = self.last.insert(outcome);
-        Next::retry_if(last.as_ref().is_err_and(|error| self.retries.may_retry(error)))
-    }
-
-    fn conclude(&mut self, outcome: Option<WriteResult<M::Output>>, claim: &Claim) -> Next {
-        let outcome = outcome.unwrap_or(Err(UNFINISHED)).map_err(|error| self.retries.conclude(claim, error));
-        self.on_ended(outcome)
-    }
-
-    fn begin(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Result<(), WriteError> {
-        self.retries.forwards = scope.forwards;
+    /// Begins an attempt, unless the write must wait or end.
+    fn begin(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Result<Step, WriteError> {
+        self.attempts.set_forwarding(scope.forwards);
+        let left = cx.time_until(cx.current.deadline);
         let group = cx.groups.touch(scope.group).ok_or_else(|| WriteError::Refused(no_group(scope.group)))?;
-        let command =
-            self.retries.prepare(group.machine.shared::<M>(), group.driver.applied(), &self.command)?;
-        WriteRetries::share_memory(&mut self.command, &command);
-        if !self.is_checked && cx.checks < CHECKS_PER_TURN {
-            cx.checks += 1;
-            self.is_checked =
-                WriteRetries::check_early(group.machine.shared::<M>(), &self.command).transpose()?.is_some();
+        let now = group.condition();
+        self.has_leader = now.leader.is_some();
+        if self.attempts.has_failed()
+            && let step @ (Step::Wait | Step::End) = self.attempts.resume(now, left)
+        {
+            return Ok(step);
         }
-        group.driver.view().leader.ok_or(NO_LEADER)?;
+        let may_check = !self.attempts.is_checked() && cx.checks < CHECKS_PER_TURN;
+        cx.checks += usize::from(may_check);
+        let command =
+            self.attempts.begin(group.machine.shared::<M>(), group.driver.applied(), may_check, now)?;
         let claim = Claim::default();
         let pending = Pending::begin(|answer| {
-            let attempt = Attempt {
-                write: Write { number: cx.current.number, command, answer }.into(),
-                unchecked: (!self.is_checked).then(|| self.command.clone()),
-                forwards: scope.forwards,
-                is_urgent: self.is_urgent,
-                deadline: cx.current.deadline,
-                claim: claim.clone(),
-            };
+            let write = Write { number: cx.current.number, command, answer };
+            let attempt = self.attempts.attempt(write.into(), cx.current.deadline, &claim);
             cx.groups.write(scope.group, attempt, cx.now);
         });
         self.pending = Some((pending, claim));
-        Ok(())
+        Ok(Step::Attempt)
+    }
+
+    fn conclude(&mut self, outcome: Option<WriteResult<M::Output>>, claim: &Claim) -> Next {
+        match outcome.unwrap_or(Err(Interruption::Deadline.into())) {
+            Ok(applied) => {
+                self.applied = Some(applied);
+                Next::End
+            }
+            Err(error) => {
+                let error = self.attempts.conclude(claim, error, self.has_leader);
+                Next::retry_if(self.attempts.on_failed(error, self.has_leader))
+            }
+        }
     }
 }
 
 impl<M: Machine> OpenRequest for Writing<M> {
     fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         if self.pending.is_none() {
-            if self.last.is_some() && !WriteRetries::has_time(cx.time_until(cx.current.deadline)) {
-                return Next::End;
-            }
-            if let Err(error) = self.begin(cx, scope) {
-                return self.on_ended(Err(error));
+            match self.begin(cx, scope) {
+                Ok(Step::Attempt) => {}
+                Ok(Step::Wait) => return Next::Wait,
+                Ok(Step::End) => return Next::End,
+                Err(error) => return Next::retry_if(self.attempts.on_failed(error, self.has_leader)),
             }
         }
         let Some(Poll::Ready(outcome)) = self.pending.as_mut().map(|(pending, _)| pending.poll(&cx.current))
@@ -105,15 +88,15 @@ impl<M: Machine> OpenRequest for Writing<M> {
     }
 
     fn class(&self) -> Class {
-        if self.is_urgent { Class::UrgentWrite } else { Class::Write }
+        if self.attempts.is_urgent() { Class::UrgentWrite } else { Class::Write }
     }
 
     fn bytes(&self) -> usize {
-        self.command.len()
+        self.attempts.bytes()
     }
 
     fn refuse(&mut self) {
-        self.last = Some(Err(WriteError::Overloaded));
+        self.attempts.on_no_memory();
     }
 }
 
@@ -123,7 +106,7 @@ impl<M: Machine> Drop for Writing<M> {
             self.conclude(pending.abandon(), &claim);
         }
         if let Some(done) = self.done.take() {
-            done(self.last.take().unwrap_or(Err(NO_LEADER)).map_err(|error| self.retries.give_up(error)));
+            done(self.applied.take().ok_or_else(|| self.attempts.give_up()));
         }
     }
 }

@@ -9,7 +9,7 @@ use raft_proto::ConfState;
 
 use super::group_turn::GroupTurn;
 use super::{Engine, State};
-use crate::disk::GroupId;
+use crate::disk::{GroupId, internal};
 use crate::driver::Formats;
 use crate::fatal::Fatal;
 use crate::node::admin::runtime::Runtime;
@@ -138,6 +138,8 @@ impl Engine {
         if let Some((members, book)) = group.driver.changed_members() {
             storage.on_members(id, members, book);
             group.summary.members = members.clone();
+            group.summary.is_removed =
+                !members.voters.is_empty() && internal::members(members).all(|member| member != self.own.id);
             has_changed = true;
             has_begun = book.cluster().is_some();
             if is_first {

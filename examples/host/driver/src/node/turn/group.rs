@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::Standing;
+use raft_core::{RoleKind, Standing};
 use raft_proto::{ConfState, Index, NodeId};
 
 use crate::applier::{AnyMachine, Task};
@@ -11,6 +11,7 @@ use crate::driver::{Consent, Driver, Offering, Pipeline, Read, View};
 use crate::neighbours::Change;
 use crate::node::admission::{Admission, Amount, Turns, amount, refuse};
 use crate::request::attempt::Attempt;
+use crate::request::condition::{Condition, DataState, Holdings};
 
 pub(crate) type GroupDriver = Driver<(), Offering<LogReader>>;
 
@@ -21,14 +22,27 @@ pub struct Summary {
     pub members: ConfState,
     /// Whether this node leads, and has applied all entries of earlier terms.
     pub is_established: bool,
-    /// The commit index when this node first had full standing since its start.
-    pub complete_at: Option<Index>,
+    /// Whether the members are known, and this node isn't one of them.
+    pub is_removed: bool,
+    pub data: DataState,
+}
+
+impl Summary {
+    #[inline]
+    pub fn condition(&self) -> Condition {
+        self.condition_with(self.view)
+    }
+
+    #[inline]
+    fn condition_with(&self, View { leader, role, .. }: View) -> Condition {
+        Condition { leader, leads: role == RoleKind::Leader, is_removed: self.is_removed, data: self.data }
+    }
 }
 
 /// The parts of a group that other threads use.
 pub struct GroupHandle {
     pub id: GroupId,
-    pub view: View,
+    pub summary: Summary,
     pub machine: AnyMachine,
 }
 
@@ -58,11 +72,12 @@ impl Group {
         bootstrap: Option<(Vec<NodeId>, Consent)>,
     ) -> Box<Group> {
         let (view, members) = (driver.view(), ConfState::default());
+        let data = DataState::new(holdings(&driver));
         Box::new(Group {
             id,
             driver,
             machine,
-            summary: Summary { view, members, is_established: false, complete_at: None },
+            summary: Summary { view, members, is_established: false, is_removed: false, data },
             bootstrap,
             installing: None,
             admission: Admission::new(id),
@@ -73,7 +88,12 @@ impl Group {
     }
 
     pub fn handle(&self) -> GroupHandle {
-        GroupHandle { id: self.id, view: self.driver.view(), machine: self.machine.clone() }
+        GroupHandle { id: self.id, summary: self.summary.clone(), machine: self.machine.clone() }
+    }
+
+    /// Returns the state that decides about a request. The summary's view is that of the last turn.
+    pub(crate) fn condition(&self) -> Condition {
+        self.summary.condition_with(self.driver.view())
     }
 
     /// Takes a write, which waits for its admission.
@@ -184,14 +204,23 @@ impl Group {
 
     /// Updates the summary, except for the members. Returns whether it has changed.
     pub(crate) fn summarise(&mut self) -> bool {
-        let (raft, Summary { view, is_established, complete_at, .. }) =
-            (self.driver.raft(), &mut self.summary);
-        let before = (*view, *is_established, *complete_at);
+        let Summary { view, is_established, data, .. } = &mut self.summary;
+        let before = (*view, *is_established, *data);
         *view = self.driver.view();
-        *is_established = raft.inspect().has_applied_in_term();
-        if complete_at.is_none() && raft.inspect().basic_status().standing == Standing::Full {
-            *complete_at = Some(raft.commit_index());
+        *is_established = self.driver.raft().inspect().has_applied_in_term();
+        if !data.is_settled() {
+            data.observe(holdings(&self.driver));
         }
-        before != (*view, *is_established, *complete_at)
+        before != (*view, *is_established, *data)
+    }
+}
+
+fn holdings(driver: &GroupDriver) -> Holdings {
+    let raft = driver.raft();
+    Holdings {
+        has_full_standing: raft.inspect().basic_status().standing == Standing::Full,
+        knows_voters: !raft.membership().voters().incoming.voters().is_empty(),
+        commit: raft.commit_index(),
+        applied: driver.applied(),
     }
 }

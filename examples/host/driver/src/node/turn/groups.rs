@@ -49,7 +49,7 @@ impl Groups {
 
     /// Counts the start of the node, or a tick.
     pub(crate) fn listen(&mut self) {
-        let lacks_data = self.first().is_some_and(|first| first.summary.complete_at.is_none());
+        let lacks_data = self.first().is_some_and(|first| !first.summary.data.has_caught_up());
         self.listening = if lacks_data { LISTEN_TICKS } else { self.listening.saturating_sub(1) };
     }
 
