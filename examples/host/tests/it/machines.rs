@@ -28,6 +28,10 @@ impl Gate {
         self.opened.notify_all();
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.is_closed.lock().unwrap()
+    }
+
     pub(crate) fn pass(&self) {
         self.waiting.fetch_add(1, SeqCst);
         drop(self.opened.wait_timeout_while(self.is_closed.lock().unwrap(), LIMIT * 2, |closed| *closed));

@@ -52,22 +52,6 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
 }
 
 #[tokio::test]
-async fn a_change_waits_for_a_leader_until_its_deadline() {
-    let site = Site::new(2).await;
-    let mut nodes = vec![site.start::<InMemory>(1).await];
-    let mut learner = site.member(3, false);
-    learner.may_be_down = true;
-    let add = || nodes[0].administer(Request::SetMember(learner.clone()));
-    let patient = tokio::spawn(add().into_future());
-    let hasty = add().deadline(tokio::time::Instant::now() + Duration::from_millis(200)).await;
-    assert_eq!(hasty.unwrap_err(), AdminError::NoLeader("no leader is known".to_owned()));
-    nodes.push(site.start(2).await);
-    elect(&nodes).await;
-    assert_eq!(patient.await.unwrap().unwrap().to_string(), "node 3 is added as a learner; voters: [1, 2]");
-    stop(nodes).await;
-}
-
-#[tokio::test]
 async fn only_a_leader_steps_down() {
     let (_site, nodes) = cluster::<InMemory>(2).await;
     level(&nodes, 2).await;

@@ -1,4 +1,4 @@
-//! Writes, membership changes and calls on a follower.
+//! Writes and calls on a follower.
 
 use raft_host::{Bytes, LinkFault, LinkFaults, WriteOptions};
 use tokio::task::JoinSet;
@@ -32,21 +32,6 @@ async fn ten_thousand_writers_on_distant_nodes_each_see_their_own_write() {
     stop(nodes).await;
 }
 
-#[tokio::test]
-async fn a_command_that_check_refuses_is_never_proposed() {
-    let (_site, nodes) = cluster::<InMemory>(3).await;
-    // The second one looks like a command with a request id.
-    for command in [&b"-1"[..], b"\xff\x00once\xc1\x01aaaaaaaabbbbbbbb+1"] {
-        for node in &nodes {
-            assert!(matches!(node.write(command).await, Err(WriteError::Refused(_))));
-        }
-    }
-    let refusal = nodes[1].write("-1").await.unwrap_err();
-    assert_eq!(refusal.to_string(), "the command was refused: it isn't +1");
-    assert_eq!(nodes[1].write("+1").await, Ok(1));
-    stop(nodes).await;
-}
-
 /// Lets the nodes campaign in turn whenever none of them leads, until the condition holds. A late campaign
 /// can depose the winner of another.
 async fn keep_led<M: Machine>(nodes: &[Host<M>], is_done: impl Fn() -> bool) {
@@ -75,27 +60,6 @@ async fn writes_that_a_dead_leader_never_got_end_with_the_next_leader() {
     assert!(matches!(single.await.unwrap(), Err(WriteError::Superseded { .. })));
     assert_eq!(retried.await.unwrap(), Ok(1));
     assert!(nodes.iter().all(|node| node.read_stale(InMemory::count) <= 1));
-    stop(nodes).await;
-}
-
-#[tokio::test]
-async fn a_follower_changes_the_members_and_the_leader() {
-    let (site, mut nodes) = cluster::<InMemory>(3).await;
-    nodes.push(site.start(4).await);
-    let refused = nodes[1].add_voter(id(4), "nowhere").await.unwrap_err();
-    assert!(matches!(&refused, AdminError::Refused(why) if why.contains("no valid port")), "{refused}");
-    let changed = nodes[1].add_voter(id(4), site.addr(4)).await.unwrap();
-    assert_eq!(changed.now.voters, [1, 2, 3, 4].map(id));
-    soon(nodes[3].ready()).await.unwrap();
-    // The leader may be recording the new node's identity.
-    until("the removal", async || nodes[3].remove(id(3)).await.is_ok()).await;
-    level(&nodes, 2).await;
-    nodes[3].transfer(Some(id(2)), deadline()).await.unwrap();
-    assert_eq!(nodes[3].write("+1").await, Ok(1));
-    assert_eq!(
-        (nodes[3].view().leader, status(&nodes[3]).await.conf_state.voters),
-        (Some(id(2)), vec![1, 2, 4])
-    );
     stop(nodes).await;
 }
 

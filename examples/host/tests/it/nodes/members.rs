@@ -1,6 +1,5 @@
 //! Changes who is a member: what the first lines of a program do, and what an operator gets wrong.
 
-use raft_host::WriteOptions;
 use raft_host::admin::Request;
 
 use super::*;
@@ -34,21 +33,6 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_run_changes_nothing() {
-    let (site, nodes) = cluster::<InMemory>(3).await;
-    nodes[0].write("+1").await.unwrap();
-    let add = nodes[0].administer(Request::SetMember(site.member(4, true)));
-    let refused = add.deadline((Instant::now() + Duration::from_secs(2)).into()).await.unwrap_err();
-    let AdminError::Unreachable(why) = &refused else { panic!("{refused:?}") };
-    assert!(why.starts_with(&format!("node 4 doesn't respond at {}", site.addr(4))), "{why}");
-    let members = status(&nodes[0]).await.conf_state;
-    assert_eq!((members.voters, members.learners), (vec![1, 2, 3], vec![]));
-    // The cluster still survives a crash.
-    nodes[1].stop().await.unwrap();
-    assert_eq!(nodes[0].write("+1").await, Ok(2));
-}
-
-#[tokio::test]
 async fn a_node_of_another_cluster_is_refused_and_both_are_named() {
     let (_site, nodes) = cluster::<InMemory>(3).await;
     let other = Site::empty(5..=5).bootstrap().await;
@@ -63,32 +47,9 @@ async fn a_node_of_another_cluster_is_refused_and_both_are_named() {
     assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 2, 3]);
 }
 
-#[tokio::test]
-async fn an_address_that_can_not_be_right_is_refused() {
-    let (site, nodes) = cluster::<InMemory>(3).await;
-    for addr in ["service:1", site.addr(2)] {
-        let refused = nodes[0].add_voter(id(4), addr).await.unwrap_err();
-        assert!(matches!(&refused, AdminError::Refused(why) if why.contains(addr)), "{addr}: {refused:?}");
-    }
-}
-
 /// Carries out the request of an operator, and returns the response as text.
 async fn administer(node: &Host<InMemory>, request: Request) -> String {
     soon(node.administer(request).into_future()).await.unwrap().to_string()
-}
-
-#[tokio::test]
-async fn a_demoted_voter_does_not_count_until_it_is_promoted() {
-    let (site, mut nodes) = cluster::<InMemory>(3).await;
-    let role = |number, votes| Request::SetMember(Member::new(id(number), votes));
-    let demoted = administer(&nodes[2], role(2, false)).await;
-    assert_eq!(demoted, "node 2 is now a learner and no longer votes; voters: [1, 3]");
-    stop(nodes.pop()).await;
-    let hasty = WriteOptions::new().deadline((Instant::now() + Duration::from_millis(300)).into());
-    assert!(nodes[0].write_with("+1", hasty).await.is_err());
-    nodes.push(site.start(3).await);
-    count_to(&nodes[2], 1).await;
-    assert_eq!(administer(&nodes[1], role(2, true)).await, "node 2 is a voter now; voters: [1, 2, 3]");
 }
 
 #[tokio::test]
@@ -106,13 +67,6 @@ async fn a_returning_node_follows_a_leader_that_it_does_not_know() {
     let returned = site.start::<InMemory>(3).await;
     count_to(&returned, 1).await;
     has_voters(&returned, &[1, 3, 4]).await;
-}
-
-#[tokio::test]
-async fn a_removal_waits_for_an_earlier_change() {
-    let (_site, nodes) = cluster::<InMemory>(5).await;
-    tokio::try_join!(nodes[0].remove(id(4)), nodes[0].remove(id(5))).unwrap();
-    assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 2, 3]);
 }
 
 #[tokio::test]

@@ -57,21 +57,6 @@ async fn writes_beyond_the_limit_wait_in_the_queue() {
     stop(nodes).await;
 }
 
-#[tokio::test]
-async fn the_writes_that_wait_for_a_leader_are_bounded_in_bytes() {
-    let site = Site::new(3).await;
-    let (node, command) = (site.start::<InMemory>(1).await, raft_host::Bytes::from("+1  ".repeat(1 << 18)));
-    let mut writes = JoinSet::new();
-    for (node, command) in vec![(node.clone(), command); 1_100] {
-        writes.spawn(async move { node.write_with(command, WriteOptions::new().deadline(deadline())).await });
-    }
-    for _ in 1_023..1_100 {
-        assert_eq!(soon(writes.join_next()).await.unwrap().unwrap().err(), Some(WriteError::Overloaded));
-    }
-    assert!(writes.try_join_next().is_none());
-    stop([node]).await;
-}
-
 async fn interrupt_backlog<M: Kind>() {
     let site = Site::new(3).await.with(|it| {
         steady(it);

@@ -8,7 +8,7 @@ use raft_host::slog::{Discard, Logger, o};
 use raft_host::{Host, Member, NodeId, Settings, StartError};
 use tempfile::TempDir;
 
-use super::waits::{elect, soon, until};
+use super::waits::{establish, soon};
 use crate::machines::{InMemory, Kind, Place};
 use crate::{LIMIT, addresses};
 
@@ -137,11 +137,7 @@ impl Site {
     /// Starts the initial voters, and returns once the first of them leads and has recorded their identities.
     pub(super) async fn run<M: Kind>(&self) -> Vec<Host<M>> {
         let nodes = self.start_voters().await;
-        elect(&nodes).await;
-        for node in &nodes {
-            soon(node.ready()).await.unwrap();
-            until("the identities", async || node.command_version() == 2).await;
-        }
+        establish(&nodes).await;
         nodes
     }
 }

@@ -92,6 +92,15 @@ pub(super) async fn elect<M: Machine>(nodes: &[Host<M>]) {
     .await;
 }
 
+/// Like [`elect`], and waits until the leader has recorded the identities of all nodes.
+pub(super) async fn establish<M: Machine>(nodes: &[Host<M>]) {
+    elect(nodes).await;
+    for node in nodes {
+        soon(node.ready()).await.unwrap();
+        until("the identities", async || node.command_version() == 2).await;
+    }
+}
+
 /// Waits until a node has applied the whole log of the first one. It can't become the leader before.
 pub(super) async fn level<M: Machine>(nodes: &[Host<M>], number: usize) {
     let is_applied = async || status(&nodes[number - 1]).await.applied == status(&nodes[0]).await.last;
