@@ -123,6 +123,13 @@ impl<S: Storage> Common<S> {
         self.recently_unsent(peer).map(|known| known.why)
     }
 
+    /// Returns whether the leader has failed to get a snapshot for a peer within two election timeouts.
+    pub(crate) fn has_needed_snapshot_lately(&self, peer: NodeId) -> bool {
+        let since = self.clock.one_timeout_ago().saturating_sub(self.clock.election_ticks().into());
+        let mut unsent = self.diagnostics.mistakes.iter().flat_map(|it| &it.unsent_snapshots);
+        unsent.any(|known| known.peer == peer && known.asked >= since)
+    }
+
     fn recently_unsent(&self, peer: NodeId) -> Option<&UnsentSnapshot> {
         let unsent = &self.diagnostics.mistakes.as_ref()?.unsent_snapshots;
         let recent = |known: &&UnsentSnapshot| known.asked >= self.clock.one_timeout_ago();
