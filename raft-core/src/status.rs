@@ -50,7 +50,7 @@ pub struct BasicStatus {
     pub writes_in_flight: usize,
     /// Encoded bytes of the entries that the core keeps in memory: those that aren't durable yet, and durable
     /// ones that aren't delivered to apply yet. [`max_inflight_bytes`](crate::Config::max_inflight_bytes)
-    /// limits the latter.
+    /// limits the latter. While a requested snapshot waits for a fetch, the limit is twice as high.
     pub log_bytes_in_memory: u64,
     /// Payload bytes that the leader has appended in its term and not yet applied.
     pub uncommitted_bytes: u64,

@@ -45,6 +45,7 @@ mod guards;
 mod guide;
 mod hash_state;
 mod heartbeats;
+mod held_snapshots;
 mod hostile;
 mod joint;
 mod late_messages;
