@@ -38,7 +38,7 @@ struct Replica {
     applied: LogPosition,
     /// The numbers of the requests whose commands aren't applied yet.
     requests: Pending<u64>,
-    /// Whether the replica started empty and hasn't caught up yet. It bootstraps no group meanwhile.
+    /// Whether the replica may have lost a disk, and hasn't caught up yet. It bootstraps no group meanwhile.
     is_recovering: bool,
 }
 
@@ -79,8 +79,6 @@ impl Machine {
         if !machine.replicas.contains_key(&FIRST) {
             machine.open(FIRST, MemoryStorage::joining())?;
         }
-        let groups: Vec<GroupId> = machine.replicas.keys().copied().collect();
-        groups.into_iter().try_for_each(|group| machine.join_next(group))?;
         Ok(machine)
     }
 
@@ -140,15 +138,15 @@ impl Machine {
                 splits.extend(replica.apply(entry, &mut work.answers)?);
             }
             replica.node.advance(&ready)?;
-            let (restored, snapshot_needed) = (ready.snapshot.is_some(), ready.snapshot_needed.is_some());
-            work.writes.push((group, ready));
+            let snapshot_needed = ready.snapshot_needed.is_some();
 
-            // The new group must be durable before this one's next snapshot, which no longer has its state.
+            // A new group must be durable before any snapshot of this one that covers the split.
+            if let Some(snapshot) = &ready.snapshot {
+                work.writes.extend(self.join_next(group, &decode(snapshot)?.0)?);
+            }
+            work.writes.push((group, ready));
             for (new, state) in splits {
                 work.writes.extend(self.split(group, new, &state)?.map(|first| (new, first)));
-            }
-            if restored {
-                self.join_next(group)?;
             }
             work.writes.extend(self.make_snapshot(group, snapshot_needed)?.map(|ready| (group, ready)));
         }
@@ -182,7 +180,7 @@ impl Machine {
     }
 
     /// Starts the replica of a new group, whose first snapshot is part of another group's state. Returns the
-    /// snapshot to write.
+    /// replica's first write.
     fn split(&mut self, from: GroupId, new: GroupId, state: &State) -> Result<Option<Ready>, Failure> {
         // After a restart, the log is applied again, while the new group may have gone on.
         let Some(replica) = self.replicas.get(&from).filter(|_| !self.replicas.contains_key(&new)) else {
@@ -190,7 +188,7 @@ impl Machine {
         };
         if replica.is_recovering {
             // This machine may have voted in the new group before it lost its disk.
-            return self.open(new, MemoryStorage::joining()).map(|()| None);
+            return self.join(new, true).map(Some);
         }
         let leads = replica.node.role() == RoleKind::Leader;
         let first = first_write(replica.node.inspect().conf_state(), state)?;
@@ -204,14 +202,25 @@ impl Machine {
         Ok(Some(first))
     }
 
-    /// Joins the group after this one, if a snapshot covers the split that made it. The machine then never
-    /// applies the split. The new replica has no vote that counts until its leader has sent it a snapshot.
-    fn join_next(&mut self, group: GroupId) -> Result<(), Failure> {
-        let next = self.replicas.get(&group).and_then(|replica| replica.state.next.as_ref());
-        match next.map(|(_, next)| *next).filter(|next| !self.replicas.contains_key(next)) {
-            Some(next) => self.open(next, MemoryStorage::joining()),
-            None => Ok(()),
-        }
+    /// Joins the group after this one, if the `restored` state of a snapshot covers the split that made it.
+    /// The machine then never applies the split. Returns the new replica's first write.
+    fn join_next(&mut self, group: GroupId, restored: &State) -> Result<Option<(GroupId, Ready)>, Failure> {
+        let next = restored.next.as_ref().map(|(_, next)| *next);
+        let Some(next) = next.filter(|next| !self.replicas.contains_key(next)) else { return Ok(None) };
+        let may_have_voted = self.replicas.get(&group).is_none_or(|replica| replica.is_recovering);
+        Ok(Some((next, self.join(next, may_have_voted)?)))
+    }
+
+    /// Starts an empty replica. Returns its first write, which records whether it may have forgotten votes.
+    fn join(&mut self, group: GroupId, may_have_voted: bool) -> Result<Ready, Failure> {
+        let state =
+            HardState { term: FIRST_POSITION.term, catching_up: may_have_voted, ..HardState::default() };
+        let mut first = Ready::default();
+        (first.hard_state, first.must_sync) = (Some(state), true);
+        let mut storage = MemoryStorage::joining();
+        storage.persist(&first)?;
+        self.open(group, storage)?;
+        Ok(first)
     }
 
     fn open(&mut self, group: GroupId, storage: MemoryStorage) -> Result<(), Failure> {
@@ -221,8 +230,13 @@ impl Machine {
         };
         let config = Config { applied: applied.index, ..Config::new(self.id, self.seed ^ group) };
         let initial = storage.initial_state()?;
-        let is_recovering = initial.hard_state.catching_up || initial.conf_state.voters.is_empty();
-        let node = RawNode::builder(config).start(storage)?;
+        let is_empty = initial.conf_state.voters.is_empty();
+        let is_recovering = initial.hard_state.catching_up || (is_empty && initial.hard_state.term.is_zero());
+        let mut node = RawNode::builder(config).start(storage)?;
+        if is_empty && !is_recovering {
+            // The machine has missed the split, but has forgotten nothing. The group may need its vote.
+            node.vouch_for_storage();
+        }
         self.replicas
             .insert(group, Replica { node, state, applied, requests: Pending::new(), is_recovering });
         Ok(())

@@ -1,7 +1,7 @@
 //! Splits groups in simulated clusters, while clients write, machines crash and messages are lost.
 
-#[path = "splits/wiped.rs"]
-mod wiped;
+#[path = "splits/joining.rs"]
+mod joining;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
