@@ -13,6 +13,8 @@
 //! [`pause_entries`]: crate::RawNode::pause_entries
 //! [`priority`]: crate::Config::priority
 //! [`shrink_to_fit`]: crate::RawNode::shrink_to_fit
+//! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
+//! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //!
 #![doc = include_str!("../../guide/many_groups.md")]

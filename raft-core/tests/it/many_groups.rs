@@ -1,15 +1,22 @@
 //! The core inside a database: many groups, cold logs, and the recipes of the guide.
 
+mod add;
 mod balance;
 mod catch_up;
+mod cold_log;
+mod faults;
+mod hung_leader;
 mod machines;
 mod page_cache;
+mod replace;
+mod replica;
 mod sleep;
 
-use raft_core::{Entries, RawNode, ReadMode, RoleKind, StorageError};
+use raft_core::{ConfChangeV2, Config, Entries, RawNode, ReadMode, RoleKind, StorageError, WhyPaused};
 
 use crate::helpers::*;
-use machines::{BYTES_PER_MICROSECOND, COMMAND, ColdLog, MILLISECOND, Machines, SECOND, id_of};
+use cold_log::ColdLog;
+use machines::{BYTES_PER_MICROSECOND, COMMAND, MILLISECOND, Machines, SECOND, TICK, id_of};
 
 /// The commands that a returning machine lacks in each group. They have 4 MiB.
 const MISSED: usize = 64;
@@ -73,6 +80,98 @@ fn no_burst_escapes_when_the_leaders_change_or_restart() {
         machines.time_until(|it| has_caught_up(it, 2) && leaders(it).count() == 40);
         let links = [0, 1].map(|at| machines.all[at].links[2]);
         assert!(links.iter().all(|link| link.most_queued_bytes <= 16 << 20), "{links:?}");
+    }
+}
+
+fn is_level(machines: &Machines, at: usize, group: usize) -> bool {
+    let last = machines.all[machines.leader(group).unwrap()].groups[group].inspect().last_index();
+    machines.all[at].groups[group].applied_index() == last
+}
+
+/// Returns machines of which the last is stopped, and has missed a few entries in each group.
+fn with_short_backlog(groups: usize) -> Machines {
+    let config = Config { max_inflight_bytes: 1, max_message_bytes: 1, ..Config::new(id_of(0), 1) };
+    let mut machines = Machines::with(3, groups, 0, config);
+    machines.stop(2);
+    (0..groups).for_each(|group| machines.propose(0, group, 4));
+    machines.run(3 * SECOND);
+    machines.all[0].groups.iter_mut().for_each(|node| node.storage_mut().cache.clear());
+    machines
+}
+
+#[test]
+fn snapshots_have_a_few_turns_of_their_own() {
+    for is_wiped in [false, true] {
+        let mut machines = with_short_backlog(20);
+        machines.snapshot_times.fill(3 * SECOND);
+        for node in &mut machines.all[0].groups[..10] {
+            node.storage_mut().disk.compact(index(5)).unwrap();
+        }
+        if is_wiped {
+            machines.wipe(2);
+            (0..20).for_each(|group| machines.join(2, group));
+        }
+        machines.start(2);
+        machines.run(SECOND);
+        assert!(is_wiped || (10..20).all(|group| is_level(&machines, 2, group)));
+        machines.time_until(|it| {
+            let is_taking = it.all[0].replicas.iter().filter(|replica| replica.is_taking_snapshot);
+            assert!(is_taking.count() <= 2);
+            (0..20).all(|group| is_level(it, 2, group))
+        });
+    }
+}
+
+#[test]
+fn replicas_that_do_not_exist_get_no_turn() {
+    let mut machines = with_short_backlog(20);
+    (0..19).for_each(|group| machines.delete(2, group));
+    machines.start(2);
+    assert!(machines.time_until(|it| is_level(it, 2, 19)) <= 3 * TICK);
+}
+
+#[test]
+fn a_turn_ends_if_the_replica_stops_responding() {
+    let mut machines = with_short_backlog(3);
+    machines.fetch_time = TICK;
+    machines.start(2);
+    let is_paused = |it: &Machines, group: usize| {
+        it.all[0].groups[group].inspect().why_paused(id_of(2)) == Some(WhyPaused::PausedByCaller)
+    };
+    machines.time_until(|it| !is_paused(it, 0) && !is_paused(it, 1));
+    (0..2).for_each(|group| machines.delete(2, group));
+    assert!((SECOND..2 * SECOND).contains(&machines.time_until(|it| !is_paused(it, 2))));
+}
+
+#[test]
+fn a_turn_ends_although_new_writes_keep_the_replica_behind() {
+    let mut machines = with_short_backlog(3);
+    machines.fetch_time = TICK / 2;
+    machines.start(2);
+    for _ in 0..20 {
+        (0..2).for_each(|group| machines.propose(0, group, 4));
+        machines.run(TICK);
+    }
+    assert_eq!([0, 1, 2].map(|group| is_level(&machines, 2, group)), [false, false, true]);
+}
+
+#[test]
+fn a_learner_with_a_cold_log_joins_under_load_with_one_snapshot() {
+    for fetch_time in [MILLISECOND, 3 * TICK] {
+        let config = Config { max_inflight_bytes: 1 << 20, ..Config::new(id_of(0), 1) };
+        let mut machines = Machines::with(4, 1, 0, config);
+        machines.snapshot_times[0] = 4 * SECOND;
+        machines.join(3, 0);
+        machines.call_all(0, |_, node| propose_change(node, ConfChangeV2::add_learner(id_of(3))));
+        for ticks in 0..200 {
+            if ticks == 50 {
+                machines.fetch_time = fetch_time;
+            }
+            machines.propose(0, 0, 1);
+            machines.run(TICK);
+        }
+        assert!(!machines.all[3].groups[0].applied_index().is_zero());
+        assert_eq!(machines.all[0].links[3].snapshots, 1);
     }
 }
 
@@ -144,7 +243,7 @@ fn asleep(groups: usize, notified: usize) -> Machines {
         let notice = sleep::offer_sleep(&machines.all[0].groups[group]).unwrap();
         assert!((1..3).all(|at| sleep::accepts_sleep(&machines.all[at].groups[group], id_of(0), notice)));
     }
-    (0..notified).for_each(|at| machines.all[at].sleeps = true);
+    machines.all[..notified].iter_mut().flat_map(|it| &mut it.replicas).for_each(|it| it.is_asleep = true);
     machines.pre_votes = 0;
     machines.run(10 * SECOND);
     machines
@@ -165,7 +264,7 @@ fn sleeping_groups_replace_a_dead_leader_within_milliseconds() {
 #[test]
 fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
     let mut machines = asleep(1, 2);
-    assert!(machines.pre_votes > 0 && !machines.all[0].sleeps);
+    assert!(machines.pre_votes > 0 && !machines.all[0].replicas[0].is_asleep);
     assert!(
         machines
             .all
@@ -178,6 +277,45 @@ fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
     assert_eq!(sleep::offer_sleep(&machines.all[0].groups[0]), None);
     machines.run(SECOND);
     assert!(!sleep::accepts_sleep(&machines.all[1].groups[0], id_of(0), notice), "the notice is outdated");
+}
+
+/// The replicas start later than their machine, as those of groups that wait for a split do.
+#[test]
+fn sleeping_groups_repair_a_wiped_machine() {
+    let mut machines = Machines::new(20, 1);
+    machines.offers_sleep = true;
+    machines.run(SECOND);
+    // The others notice only the new connection.
+    machines.all[2].is_up = false;
+    (0..2).for_each(|at| machines.all[at].links[2].is_broken = true);
+    machines.all[2].links.iter_mut().for_each(|link| link.is_broken = true);
+    machines.wipe(2);
+    machines.start(2);
+    machines.run(5 * SECOND);
+    (0..20).for_each(|group| machines.join(2, group));
+    machines.time_until(|it| (0..20).all(|group| is_level(it, 2, group)));
+    machines.time_until(|it| it.all.iter().flat_map(|it| &it.replicas).all(|replica| replica.is_asleep));
+}
+
+#[test]
+fn a_sleeping_group_serves_a_request_for_a_snapshot() {
+    let mut machines = Machines::new(1, 1);
+    machines.offers_sleep = true;
+    machines.snapshot_times[0] = 5 * SECOND;
+    machines.run(SECOND);
+    machines.call_all(2, |_, node| node.request_snapshot().unwrap());
+    machines.time_until(|it| it.all[2].groups[0].status().snapshot_wanted.is_none());
+    machines.time_until(|it| it.all.iter().all(|machine| machine.replicas[0].is_asleep));
+}
+
+#[test]
+fn leadership_passes_from_hung_state_machines_to_the_one_that_works() {
+    for seed in 1..=4 {
+        let mut machines = Machines::new(1, seed);
+        (0..2).for_each(|at| machines.all[at].replicas[0].is_hung = true);
+        machines.propose(0, 0, 1);
+        assert!(machines.time_until(|it| it.leader(0) == Some(2)) > 4 * SECOND);
+    }
 }
 
 #[test]
