@@ -299,13 +299,23 @@ fn sleeping_groups_repair_a_wiped_machine() {
 
 #[test]
 fn a_sleeping_group_serves_a_request_for_a_snapshot() {
-    let mut machines = Machines::new(1, 1);
-    machines.offers_sleep = true;
-    machines.snapshot_times[0] = 5 * SECOND;
-    machines.run(SECOND);
-    machines.call_all(2, |_, node| node.request_snapshot().unwrap());
-    machines.time_until(|it| it.all[2].groups[0].status().snapshot_wanted.is_none());
-    machines.time_until(|it| it.all.iter().all(|machine| machine.replicas[0].is_asleep));
+    for (is_lost, changes_leader) in [(false, false), (true, false), (false, true)] {
+        let mut machines = Machines::new(1, 1);
+        machines.offers_sleep = true;
+        machines.snapshot_times[0] = 5 * SECOND;
+        machines.run(SECOND);
+        machines.call_all(2, |_, node| node.request_snapshot().unwrap());
+        if is_lost {
+            machines.disconnect(0, 2);
+            machines.propose(0, 0, 1);
+            machines.connect(0, 2);
+        }
+        if changes_leader {
+            machines.call_all(0, |_, node| node.transfer_leader(id_of(1)).unwrap());
+        }
+        machines.time_until(|it| it.all[2].groups[0].status().snapshot_wanted.is_none());
+        machines.time_until(|it| it.all.iter().all(|machine| machine.replicas[0].is_asleep));
+    }
 }
 
 #[test]
