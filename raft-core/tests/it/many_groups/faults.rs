@@ -30,6 +30,10 @@ struct Move {
     is_joint: bool,
 }
 
+fn is_changing(leader: &RawNode<ColdLog>) -> bool {
+    leader.inspect().has_pending_conf_change() || leader.membership().voters().is_joint()
+}
+
 struct World {
     machines: Machines,
     rng: Rng,
@@ -119,7 +123,7 @@ impl World {
         let member = members[self.rng.usize(..members.len())];
         let (to, new) = (self.rng.usize(..MAX_MACHINES), FIRST_GROUPS + self.parents.len());
         match self.rng.u8(..100) {
-            0..3 if new < GROUPS => {
+            0..3 if new < GROUPS && !is_changing(self.node(leader, group)) => {
                 self.parents.insert(new, group);
                 _ = self.machines.call(leader, group, |node| node.propose(split_command(new)));
             }
@@ -192,25 +196,39 @@ impl World {
 
     fn continue_move(&mut self, leader: usize, group: usize) {
         let Some(&Move { from, to, is_joint }) = self.moves.get(&group) else { return };
+        let may_leave = self.knows_all_splits(from, leader, group);
         let (from, to) = (id_of(from), id_of(to));
         let is_done = self.machines.call(leader, group, |node| {
             let (old, new) = (node.inspect().peer(from), node.inspect().peer(to));
-            if node.inspect().has_pending_conf_change() || node.membership().voters().is_joint() {
+            if is_changing(node) {
                 return false;
             }
             if is_joint && new.is_some_and(|new| new.is_learner && new.caught_up) {
-                _ = node.propose_conf_change(replace::replace(from, to));
+                if may_leave {
+                    _ = node.propose_conf_change(replace::replace(from, to));
+                }
             } else if add::add(node, to).is_ok_and(|is_voter| is_voter) {
                 if old.is_none() {
                     return true;
                 }
-                _ = node.propose_conf_change(ConfChangeV2::remove(from));
+                if may_leave {
+                    _ = node.propose_conf_change(ConfChangeV2::remove(from));
+                }
             }
             false
         });
         if is_done {
             self.moves.remove(&group);
         }
+    }
+
+    /// Returns whether a machine has its replicas of the groups that were split from this one.
+    fn knows_all_splits(&self, at: usize, leader: usize, group: usize) -> bool {
+        let state = &self.machines.all[leader].replicas[group].state;
+        let lacks =
+            |new: &usize| self.members(*new).contains(&at) && !self.machines.all[at].replicas[*new].exists;
+        state.applied == self.node(leader, group).inspect().last_position()
+            && !state.children.iter().any(lacks)
     }
 
     /// Lets the replicas that wait for a snapshot campaign, as the guide advises.
