@@ -95,8 +95,8 @@ impl World {
         let is_up = self.machines.all[at].is_up;
         match self.rng.u8(..100) {
             0..2 if is_up => self.machines.stop(at),
-            2..8 if !is_up => self.machines.start(at),
-            8..16 if !is_up && self.survives_lost_disk(at) => self.machines.wipe(at),
+            2..7 if !is_up => self.machines.start(at),
+            7..16 if !is_up && self.survives_lost_disk(at) => self.machines.wipe(at),
             16..18 if at != other => self.machines.disconnect(at, other),
             18..40 if at != other => self.machines.connect(at, other),
             40..50 if is_up => {
@@ -104,7 +104,7 @@ impl World {
                 let replica = &mut self.machines.all[at].replicas[group];
                 replica.is_hung = replica.exists && !replica.is_hung && self.rng.u8(..4) == 0;
             }
-            50..55 if is_up => (0..GROUPS).for_each(|group| self.machines.compact(at, group)),
+            50..80 if is_up => (0..GROUPS).for_each(|group| self.machines.compact(at, group)),
             _ => {}
         }
     }
@@ -350,11 +350,11 @@ fn run(seed: u64) -> Result<(), String> {
 /// `RAFT_RECIPE_SEEDS=100..200` runs other seeds.
 #[test]
 fn all_groups_recover_from_random_faults() {
-    let seeds = std::env::var("RAFT_RECIPE_SEEDS").map_or(0..cases::of(120), |text| {
+    let seeds: Vec<u64> = std::env::var("RAFT_RECIPE_SEEDS").map_or(cases::among(0..120).collect(), |text| {
         let (first, end) = text.split_once("..").expect("a range of seeds, such as 100..200");
-        first.parse().unwrap()..end.parse().unwrap()
+        (first.parse().unwrap()..end.parse().unwrap()).collect()
     });
     let failures: Vec<_> =
-        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run(seed).err()?))).collect();
+        seeds.into_iter().filter_map(|seed| Some(format!("seed {seed}: {}", run(seed).err()?))).collect();
     assert!(failures.is_empty(), "{}", failures.concat());
 }
