@@ -113,6 +113,15 @@ errors! {
 }
 
 impl Error {
+    /// The client's deadline has passed. The outcome of a write is unknown. Its [status](Error::status) is
+    /// gRPC's `DEADLINE_EXCEEDED`, for which [`Code`] has no variant because programs match it exhaustively.
+    pub const DEADLINE_EXCEEDED: Error = Error::of(Code::Cancelled, "context deadline exceeded");
+
+    /// Returns the number of the status code that the client gets.
+    pub fn status(&self) -> i32 {
+        if *self == Error::DEADLINE_EXCEEDED { 4 } else { self.code as i32 }
+    }
+
     /// Creates an error with a text of its own.
     pub fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Error {
         Error { code, text: text.into() }

@@ -237,8 +237,8 @@ impl Body for Replies {
                 let done = (HeaderName::from_static("grpc-status"), HeaderValue::from_static("0"));
                 Some(Frame::trailers(HeaderMap::from_iter([done])))
             }
-            (Form::Json(_), Some(Err(Error { code, text }))) => Some(line(
-                &json!({ "error": { "code": code as i32, "grpc_code": code as i32, "message": text } }),
+            (Form::Json(_), Some(Err(error))) => Some(line(
+                &json!({ "error": { "code": error.status(), "grpc_code": error.status(), "message": error.text } }),
             )),
             (Form::Json(_), None) => None,
         };
@@ -269,7 +269,7 @@ fn trailers(error: &Error) -> HeaderMap {
     }
     let text = HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
     let mut trailers = HeaderMap::from_iter([
-        (HeaderName::from_static("grpc-status"), HeaderValue::from(error.code as i32)),
+        (HeaderName::from_static("grpc-status"), HeaderValue::from(error.status())),
         (HeaderName::from_static("grpc-message"), text),
     ]);
     if error.code == Code::Unimplemented {
@@ -324,6 +324,11 @@ mod tests {
         assert_eq!(first.next().await, None);
         assert_eq!(request(15).next().await.unwrap().unwrap().len(), 15);
         assert_eq!(memory.available_permits(), 20);
+    }
+
+    #[test]
+    fn an_exceeded_deadline_has_a_status_of_its_own() {
+        assert_eq!(trailers(&Error::DEADLINE_EXCEEDED)["grpc-status"], "4");
     }
 
     #[test]

@@ -11,8 +11,8 @@ use raft_core::ReadError;
 use raft_etcd::messages::ResponseHeader;
 use raft_etcd::{Code, Error};
 use raft_host::WriteError;
-use tokio::time::Instant;
 
+use super::timeout::{self, ClientDeadline};
 use crate::access::{Certificate, Denied, Identity, Right};
 use crate::server::error::Error as Unserved;
 use crate::server::service::Service;
@@ -90,7 +90,7 @@ pub(super) struct Caller {
     /// Whether its request must change nothing, whatever its right.
     pub(super) only_reads: bool,
     /// The time at which it gives up, if that is before the server's own timeout.
-    pub(super) deadline: Option<Instant>,
+    pub(super) deadline: Option<ClientDeadline>,
 }
 
 impl Caller {
@@ -100,14 +100,14 @@ impl Caller {
         let sent = headers.get("token").or_else(|| headers.get(header::AUTHORIZATION));
         let token = sent.map(|sent| sent.as_bytes().strip_prefix(b"Bearer ").unwrap_or(sent.as_bytes()));
         let has = |name| headers.get(name).is_some_and(|value| value == "true");
-        let waits = headers.get("grpc-timeout").and_then(|value| super::timeout::parse(value.as_bytes()));
+        let waits = headers.get("grpc-timeout").and_then(|value| timeout::parse(value.as_bytes()));
         Caller {
             right: service.right_of(Identity { token, certified: certified.as_deref() }),
             token: token.map(Bytes::copy_from_slice),
             certified,
             needs_leader: has("hasleader") || has("grpc-metadata-hasleader"),
             only_reads: false,
-            deadline: waits.filter(|it| *it < service.settings.request_timeout).map(|it| Instant::now() + it),
+            deadline: waits.filter(|it| *it < service.settings.request_timeout).map(ClientDeadline::after),
         }
     }
 

@@ -11,11 +11,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::api::{Api, Caller, decode};
 use super::outlet::{Outlet, PART};
+use super::timeout::{ClientDeadline, conclude};
 use super::{cluster, health, locks, range_stream, streams, unary};
 use crate::access::Right;
 use crate::server::budget::Budget;
-use crate::server::service::Counted;
-use crate::server::service::Service;
+use crate::server::service::{Counted, Service, by_deadline};
 use crate::task::spawn;
 
 /// The time for which the error of a waiter is held back, so that its key is deleted first.
@@ -105,7 +105,9 @@ pub(super) async fn start(
     form: Form,
 ) -> Result<Replies, Error> {
     let mut counted = Counted::begin(method);
+    let deadline = caller.deadline;
     let started = start_counted(api, method, caller, requests, form, &mut counted).await;
+    let started = conclude(deadline, started).await;
     counted.end(&started);
     started
 }
@@ -139,7 +141,7 @@ async fn start_counted(
         let deadline = deadline.min(api.service.deadline());
         unary::answer(api, method, &caller, request, form, deadline).await
     };
-    let response = super::timeout::within(caller.deadline, answer).await?;
+    let response = by_deadline(caller.deadline.map(ClientDeadline::for_steps), answer).await?;
     if response.value.len() <= 2 * PART && !response.counts() {
         return Ok(Replies::whole(response.value.into(), form));
     }
@@ -186,6 +188,7 @@ async fn stream(
         Some(needed) => while_allowed(api, &caller, needed, to, serve).await,
         None => serve.await,
     };
+    let result = conclude(caller.deadline, result).await;
     counted.end(&result);
     outlet.end(result).await;
 }
@@ -209,6 +212,7 @@ async fn wait(
         locks::win(&api, &method, waiter, &outlet).await
     };
     let result = while_allowed(&api, &caller, Right::Write, &outlet, won).await;
+    let result = conclude(caller.deadline, result).await;
     counted.end(&result);
     let Err(error) = result else { return };
     let mut leaving = Box::pin(async {

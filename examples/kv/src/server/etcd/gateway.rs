@@ -66,7 +66,8 @@ async fn call(api: &Arc<Api>, mut caller: Caller, head: &Parts, body: Body) -> R
     calls::admit(api, method, &caller)?;
     // The body counts towards the memory of all requests until the response begins.
     let most = if calls::is_stream(method) { usize::MAX } else { 1 };
-    let (requests, counted) = read(&api.service, call, most, body).await?;
+    let read = read(&api.service, call, most, body).await;
+    let (requests, counted) = super::timeout::conclude(caller.deadline, read).await?;
     let mut replies = calls::start(api, method, caller, requests, Form::Json(call.response)).await?;
     if calls::is_wait(method) {
         drop(counted);
@@ -113,6 +114,7 @@ fn respond(status: StatusCode, body: &Value) -> Response {
 pub(super) fn refuse(error: &Error) -> Response {
     let status = match error.code {
         _ if *error == NOT_POST => StatusCode::METHOD_NOT_ALLOWED,
+        _ if *error == Error::DEADLINE_EXCEEDED => StatusCode::GATEWAY_TIMEOUT,
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -124,7 +126,7 @@ pub(super) fn refuse(error: &Error) -> Response {
         Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
     };
     let mut response =
-        respond(status, &json!({ "error": error.text, "message": error.text, "code": error.code as i32 }));
+        respond(status, &json!({ "error": error.text, "message": error.text, "code": error.status() }));
     if status == StatusCode::METHOD_NOT_ALLOWED {
         response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
     }

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use raft_etcd::Error;
-
-use crate::server::service::by_deadline;
+use raft_etcd::{Code, Error};
 
 /// The time that is left for the reply: this share of the client's, up to a limit.
 const REPLY_DIVISOR: u32 = 20;
@@ -30,24 +28,58 @@ pub(super) fn parse(value: &[u8]) -> Option<Duration> {
     }
 }
 
-/// Runs a call whose client gives up at this time, so that the node admits its writes by that deadline.
-pub(super) async fn within<T>(
-    client_deadline: Option<Instant>,
-    call: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    let reply_time = |end: Instant| (end.duration_since(Instant::now()) / REPLY_DIVISOR).min(MAX_REPLY_TIME);
-    let deadline = client_deadline.map(|end| end - reply_time(end));
-    let result = by_deadline(deadline, call).await;
-    if let Some(end) = client_deadline.filter(|_| result.as_ref().is_err_and(|it| *it == Error::TIMEOUT)) {
-        // Programs expect the error of their own deadline, and this one says no more.
-        sleep_until(end.min(Instant::now() + MAX_REPLY_TIME)).await;
+/// The limit of a call whose client has a deadline.
+#[derive(Clone, Copy)]
+pub(super) struct ClientDeadline {
+    /// The time at which the client gives up.
+    end: Instant,
+    reply_time: Duration,
+}
+
+impl ClientDeadline {
+    /// Returns the limit of a call that arrives now, and whose client waits for this long.
+    pub(super) fn after(time: Duration) -> ClientDeadline {
+        ClientDeadline { end: Instant::now() + time, reply_time: (time / REPLY_DIVISOR).min(MAX_REPLY_TIME) }
     }
-    result
+
+    /// Returns the time by which the call's steps must end, so that a refusal still reaches the client.
+    pub(super) fn for_steps(self) -> Instant {
+        self.end - self.reply_time
+    }
+
+    /// Returns whether an error at this time only says that the client's time has run out. Some steps end a
+    /// moment early, because their next attempt would come too late.
+    fn explains(self, error: &Error, now: Instant) -> bool {
+        error.code == Code::Unavailable && now + self.reply_time >= self.for_steps()
+    }
+}
+
+/// Replaces the error of a call that has run into its client's deadline. Clients repeat a call on another
+/// node after `UNAVAILABLE`, and would apply a slow write twice.
+pub(super) async fn conclude<T>(
+    deadline: Option<ClientDeadline>,
+    result: Result<T, Error>,
+) -> Result<T, Error> {
+    let Err(error) = result else { return result };
+    let Some(deadline) = deadline.filter(|it| it.explains(&error, Instant::now())) else { return Err(error) };
+    // A client that still has time would take this status for that of one attempt, and make another.
+    sleep_until(deadline.end).await;
+    Err(Error::DEADLINE_EXCEEDED)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_call_that_is_unavailable_at_the_end_of_its_time_has_exceeded_it() {
+        let deadline = ClientDeadline::after(Duration::from_secs(2));
+        let explains = |error, left| deadline.explains(error, deadline.end - Duration::from_millis(left));
+        for error in &[Error::TIMEOUT, Error::TIMEOUT_LEADER_FAILED, Error::NO_LEADER] {
+            assert_eq!([1_000, 150, 100, 0].map(|left| explains(error, left)), [false, true, true, true]);
+        }
+        assert!(!deadline.explains(&Error::TOO_MANY_REQUESTS, deadline.end));
+    }
 
     #[test]
     fn a_timeout_has_up_to_eight_digits_and_a_unit() {

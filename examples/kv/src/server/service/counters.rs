@@ -114,7 +114,7 @@ impl Counted {
 
     /// Counts the end of the call.
     pub(in crate::server) fn end<T>(mut self, result: &Result<T, Error>) {
-        self.count(result.as_ref().map_or_else(|error| error.code as usize, |_| 0));
+        self.count(result.as_ref().map_or_else(|error| error.status() as usize, |_| 0));
     }
 
     fn count(&mut self, code: usize) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{ProposeError, ReadError};
 use raft_host::{Consistency, ReadOptions, WriteError, WriteOptions, Written};
 use raft_kv::machine::{Answer, Replica};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::state::Service;
 use crate::server::error::Error;
@@ -21,13 +21,13 @@ impl Service {
     /// moments, once it has a leader.
     pub(super) async fn await_version(&self, version: u32, deadline: Instant) -> Result<(), Error> {
         while self.node.command_version() < version {
-            if Instant::now() + AGAIN >= deadline {
+            if Instant::now() >= deadline {
                 let view = self.node.view();
                 let text = "not all members know this command yet: start and upgrade all of them";
                 let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
                 return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
             }
-            sleep(AGAIN).await;
+            sleep_until(deadline.min(Instant::now() + AGAIN)).await;
         }
         Ok(())
     }

@@ -131,9 +131,32 @@ fn a_call_ends_by_its_clients_deadline() {
     lose_majority(&mut servers);
     // This client only states its deadline. It would wait for the server's.
     let (hasty, start) = (servers.clients[0].with("grpc-timeout", "200m"), Instant::now());
-    assert!(hasty.try_put("k", "v").is_err());
-    assert!(hasty.attempt::<_, RangeResponse>("KV/Range", range("k")).is_err());
+    assert_exceeds_deadline(|| hasty.try_put("k", "v").err());
+    assert_exceeds_deadline(|| hasty.attempt::<_, RangeResponse>("KV/Range", range("k")).err());
     let lease = LeaseTimeToLiveRequest { id: 1, keys: false };
-    assert!(hasty.attempt::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", lease).is_err());
+    assert_exceeds_deadline(|| {
+        hasty.attempt::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", lease).err()
+    });
+    let headers = [("authorization", ADMIN), ("grpc-timeout", "200m")];
+    let json = request(servers.addrs[0], "POST", "/v3/kv/range", &headers, br#"{"key":"aw=="}"#).unwrap();
+    assert_eq!((json.status, &json.json()["code"]), (504, &4.into()));
     assert!(start.elapsed() < Duration::from_secs(30));
+}
+
+/// Checks that a call ends with `DEADLINE_EXCEEDED`, and not before its 200 ms are over.
+#[track_caller]
+fn assert_exceeds_deadline(call: impl FnOnce() -> Option<Status>) {
+    let (start, status) = (Instant::now(), call().expect("the call fails"));
+    assert_eq!(status.message(), "context deadline exceeded");
+    assert!(start.elapsed() >= Duration::from_millis(200));
+}
+
+#[test]
+fn a_slow_write_exceeds_its_clients_deadline_and_does_not_blame_the_leader() {
+    let mut servers = Servers::start(2, &["--request-timeout-ms", "60000"]);
+    let leader = servers.leader_among(&[0, 1]);
+    servers.clients[leader].create("k");
+    servers.cluster.nodes[1 - leader].pause();
+    let hasty = servers.clients[leader].with("grpc-timeout", "200m");
+    assert_exceeds_deadline(|| hasty.try_put("k", "v").err());
 }
