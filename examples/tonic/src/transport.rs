@@ -27,10 +27,12 @@ const MAX_MESSAGE: usize = 64 << 20;
 // the client start over instead.
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time after which a silent connection is pinged.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for the reply. A ping can wait behind 1 MiB of messages, so raise this below 3 Mbit/s.
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time between two keepalives of the server.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
+/// The time without a keepalive after which the client pings, and the time for the reply. Pings alone would
+/// break a slow link that works, because they wait behind up to 1 MiB of messages.
+const PING_INTERVAL: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The code of `proto/peer.proto`. The function `service` in `raft-proto/generate` generates it.
 #[allow(unreachable_pub)]
@@ -39,6 +41,7 @@ mod generated {
 }
 
 /// Passes incoming messages to the task that drives the node.
+#[derive(Clone)]
 struct Inbox {
     cluster: u64,
     messages: Sender<Message>,
@@ -46,16 +49,36 @@ struct Inbox {
 
 #[tonic::async_trait]
 impl Peer for Inbox {
-    async fn deliver(&self, request: Request<Streaming<Envelope>>) -> Result<Response<()>, Status> {
-        let mut stream = request.into_inner();
-        while let Some(envelope) = stream.message().await? {
-            self.receive(envelope).await?;
-        }
-        Ok(Response::new(()))
+    type DeliverStream = ReceiverStream<Result<(), Status>>;
+
+    async fn deliver(
+        &self,
+        request: Request<Streaming<Envelope>>,
+    ) -> Result<Response<Self::DeliverStream>, Status> {
+        let (inbox, (responses, stream)) = (self.clone(), mpsc::channel(1));
+        tokio::spawn(async move {
+            let keep_alive = async {
+                while responses.send(Ok(())).await.is_ok() {
+                    tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = keep_alive => {}
+                received = inbox.receive_all(request.into_inner()) => drop(responses.send(received).await),
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(stream)))
     }
 }
 
 impl Inbox {
+    async fn receive_all(&self, mut stream: Streaming<Envelope>) -> Result<(), Status> {
+        while let Some(envelope) = stream.message().await? {
+            self.receive(envelope).await?;
+        }
+        Ok(())
+    }
+
     async fn receive(&self, Envelope { cluster, message }: Envelope) -> Result<(), Status> {
         if cluster != self.cluster {
             return Err(Status::failed_precondition("this node belongs to another cluster"));
@@ -76,7 +99,7 @@ pub(crate) async fn serve(
     // Disable Nagle's algorithm, which would delay the small responses.
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     // Without pings of its own, the server would keep each stream whose end it has missed.
-    let mut server = Server::builder().http2_keepalive_interval(Some(10 * PING_INTERVAL));
+    let mut server = Server::builder().http2_keepalive_interval(Some(3 * PING_INTERVAL));
     server.add_service(service).serve_with_incoming(incoming).await?;
     Ok(())
 }
@@ -116,9 +139,23 @@ async fn send(cluster: u64, mut client: PeerClient<Channel>, mut messages: Recei
             }
             Ok(())
         };
-        if let Err(status) = tokio::try_join!(client.deliver(ReceiverStream::new(envelopes)), feed) {
-            eprintln!("can't send messages to node {peer}: {}", status.message());
+        let call = async {
+            let mut keepalives = client.deliver(ReceiverStream::new(envelopes)).await?.into_inner();
+            // They count only once they are read.
+            while keepalives.message().await?.is_some() {}
+            Ok(())
+        };
+        if let Err(status) = tokio::try_join!(call, feed) {
+            eprintln!("can't send messages to node {peer}: {}", describe(&status));
         }
+    }
+}
+
+/// Returns the message of an error with its deepest source. Alone, it may only say "http2 error".
+fn describe(status: &Status) -> String {
+    match std::iter::successors(status.source(), |error| (*error).source()).last() {
+        Some(source) => format!("{}: {source}", status.message()),
+        None => status.message().to_owned(),
     }
 }
 
@@ -166,23 +203,81 @@ async fn an_attempt_to_connect_ends_long_before_the_system_gives_up() {
     assert!(timeout(Duration::from_secs(60), outbox.reserve_many(outbox.max_capacity())).await.is_ok());
 }
 
-#[tokio::test]
-async fn a_large_entry_arrives() {
+#[cfg(test)]
+fn append_of(bytes: usize) -> Message {
     use raft_core::{AppendEntries, Body, Entry, Index, LogPosition, NodeId, Payload, Term};
 
+    let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
+    let payload = Payload::Normal(vec![7; bytes].into());
+    let entry = Entry { term: Term::new(1), index: Index::new(1), payload };
+    let append =
+        AppendEntries { prev: LogPosition::default(), entries: vec![entry].into(), commit: Index::ZERO };
+    Message { from, to, term: Term::new(1), body: Body::AppendEntries(append) }
+}
+
+#[tokio::test]
+async fn a_large_entry_arrives() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
     let (inbox, mut messages) = mpsc::channel(1);
     tasks.spawn(serve(7, listener, inbox));
-    let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
-    let payload = Payload::Normal(vec![7; 10 << 20].into());
-    let entry = Entry { term: Term::new(1), index: Index::new(1), payload };
-    let append =
-        AppendEntries { prev: LogPosition::default(), entries: vec![entry].into(), commit: Index::ZERO };
-    let message = Message { from, to, term: Term::new(1), body: Body::AppendEntries(append) };
+    let message = append_of(10 << 20);
     connect(7, address, &mut tasks).send(message.clone()).await.unwrap();
     let arrived = tokio::time::timeout(Duration::from_secs(60), messages.recv()).await.unwrap();
     assert_eq!(arrived, Some(message));
+}
+
+/// The entry takes 6 s, and a ping would wait behind it.
+#[tokio::test]
+async fn an_entry_crosses_a_slow_link() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (relay, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    let (inbox, mut messages) = mpsc::channel(1);
+    tasks.spawn(serve(7, listener, inbox));
+    let outbox = connect(7, relay.local_addr().unwrap(), &mut tasks);
+    outbox.send(append_of(600_000)).await.unwrap();
+    let (mut from_client, mut to_client) = relay.accept().await.unwrap().0.into_split();
+    let (mut from_server, mut to_server) = server.into_split();
+    let uplink = async {
+        let mut part = [0; 5_000];
+        while let Ok(count @ 1..) = from_client.read(&mut part).await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            to_server.write_all(&part[..count]).await.unwrap();
+        }
+    };
+    tokio::select! {
+        arrived = messages.recv() => assert_eq!(arrived, Some(append_of(600_000))),
+        () = uplink => panic!("the client has closed the connection"),
+        _ = tokio::io::copy(&mut from_server, &mut to_client) => panic!("the connection has ended"),
+    }
+    // The client must not have given up while the link still held the entry's end.
+    let ended = tokio::time::timeout(Duration::from_millis(100), relay.accept());
+    outbox.send(append_of(1)).await.unwrap();
+    assert!(ended.await.is_err(), "the client has connected again");
+}
+
+#[tokio::test]
+async fn a_silent_connection_ends_soon_and_its_error_has_the_cause() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
+    let outbox = connect(7, address, &mut tasks);
+    tasks.spawn(async move {
+        loop {
+            outbox.send(append_of(1)).await?;
+            tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+        }
+    });
+    let _silent = listener.accept().await.unwrap();
+    tokio::time::timeout(Duration::from_secs(15), listener.accept()).await.unwrap().unwrap();
+
+    drop(listener);
+    let mut client =
+        PeerClient::new(Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy());
+    let refused = describe(&client.deliver(tokio_stream::empty()).await.unwrap_err());
+    assert!(refused.contains("refused"), "{refused}");
 }
 
 #[tokio::test]

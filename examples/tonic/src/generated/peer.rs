@@ -100,10 +100,14 @@ pub mod peer_client {
             self
         }
         /// Delivers messages to the node, in order. A call for each message would cost a round trip each.
+        /// The responses are keepalives, which don't wait behind large messages as a ping does.
         pub async fn deliver(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Envelope>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<()>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
@@ -116,7 +120,7 @@ pub mod peer_client {
             let path = http::uri::PathAndQuery::from_static("/peer.Peer/Deliver");
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("peer.Peer", "Deliver"));
-            self.inner.client_streaming(req, path, codec).await
+            self.inner.streaming(req, path, codec).await
         }
     }
 }
@@ -133,11 +137,18 @@ pub mod peer_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
     #[async_trait]
     pub trait Peer: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Deliver method.
+        type DeliverStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<(), tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
         /// Delivers messages to the node, in order. A call for each message would cost a round trip each.
+        /// The responses are keepalives, which don't wait behind large messages as a ping does.
         async fn deliver(
             &self,
             request: tonic::Request<tonic::Streaming<super::Envelope>>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::DeliverStream>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServer<T> {
@@ -218,11 +229,12 @@ pub mod peer_server {
                 "/peer.Peer/Deliver" => {
                     #[allow(non_camel_case_types)]
                     struct DeliverSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ClientStreamingService<super::Envelope>
+                    impl<T: Peer> tonic::server::StreamingService<super::Envelope>
                     for DeliverSvc<T> {
                         type Response = ();
+                        type ResponseStream = T::DeliverStream;
                         type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
+                            tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
@@ -253,7 +265,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.client_streaming(method, req).await;
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
