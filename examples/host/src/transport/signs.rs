@@ -52,7 +52,7 @@ impl Signs {
 
     /// Makes reading fail when nothing arrives any more.
     pub(super) fn expect<R>(self, stream: R) -> Attentive<R> {
-        Attentive { stream, limit: self.limit, sleep: Box::pin(tokio::time::sleep(self.limit)), waits: false }
+        Attentive::new(stream, self.limit)
     }
 }
 
@@ -112,6 +112,12 @@ pub(super) struct Attentive<R> {
     /// Whether the last attempt to read found nothing. The time in which this node doesn't read doesn't
     /// count.
     waits: bool,
+}
+
+impl<R> Attentive<R> {
+    pub(super) fn new(stream: R, limit: Duration) -> Attentive<R> {
+        Attentive { stream, limit, sleep: Box::pin(tokio::time::sleep(limit)), waits: false }
+    }
 }
 
 impl<R: AsyncRead + Unpin> AsyncRead for Attentive<R> {

@@ -42,7 +42,7 @@ use tokio::time::timeout;
 use super::frame::{invalid, put_frame, read_frame};
 use super::outgoing::dial;
 use super::peer::Peer;
-use super::signs::{self, Signs};
+use super::signs::{self, Attentive, Signs};
 use super::state::Transport;
 use super::stream::Stream;
 use super::streamed::{self, Spool};
@@ -53,7 +53,7 @@ const CHUNK: usize = 256 << 10;
 const CHUNKS_WAITING: usize = 4;
 /// The maximum size of the `InstallSnapshot` message and of the responses.
 const MAX_HEAD: usize = 64 << 10;
-/// Timeout for each chunk, and for each response except the last.
+/// Timeout for a transfer that makes no progress, and for each response except the last.
 const STEP: Duration = Duration::from_secs(10);
 /// Timeout for each chunk that a state machine writes.
 const PRODUCE: Duration = Duration::from_secs(60);
@@ -227,10 +227,23 @@ async fn within<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -
 }
 
 async fn write(writer: &mut (impl AsyncWrite + Unpin), buffer: &mut BytesMut) -> io::Result<()> {
-    within(STEP, writer.write_all(buffer)).await?;
-    within(STEP, writer.flush()).await?;
+    write_all(writer, buffer, STEP).await?;
     buffer.clear();
     Ok(())
+}
+
+/// Writes and flushes the bytes. It may take long, as long as the writer takes some within `patience`.
+async fn write_all(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    patience: Duration,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        if within(patience, writer.write_buf(&mut bytes)).await? == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+    }
+    within(patience, writer.flush()).await
 }
 
 /// A response of the receiver.
@@ -373,7 +386,7 @@ async fn expire(transport: Weak<Transport>, received: u64) {
     transport.inbox.broken.lock().await.take_if(|(_, file)| file.received() == received);
 }
 
-/// Writes the chunks to a file, and waits `patience` for each. If the connection fails, returns the
+/// Writes the chunks to a file. If the connection fails, or no byte arrives within `patience`, returns the
 /// unfinished file and the reason.
 async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     reader: &mut (impl AsyncRead + Unpin),
@@ -393,8 +406,9 @@ async fn store_chunks<F: Send + 'static, T: Send + 'static>(
         }
         Ok(Err(file))
     });
+    let mut reader = Attentive::new(reader, patience);
     let broken = loop {
-        let chunk = within(patience, read_frame(reader, CHUNK)).await;
+        let chunk = read_frame(&mut reader, CHUNK).await;
         match chunk.and_then(|chunk| chunk.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())) {
             Ok(chunk) => {
                 let last = chunk.is_empty();
@@ -408,4 +422,46 @@ async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     drop(chunks);
     let stored = storing.await.map_err(io::Error::other)??;
     Ok(stored.map_err(|file| (file, broken)))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, duplex};
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_millis(500);
+
+    /// Sends a chunk that takes twice the patience, over a link that carries only this many bytes. Returns
+    /// whether the sender and the receiver have finished.
+    async fn transfer(carried: u64) -> (bool, bool) {
+        let ((mut sender, near), (mut far, mut receiver)) = (duplex(1_000), duplex(1_000));
+        let (mut near, mut frames) = (near.take(carried), BytesMut::new());
+        for length in [50_000, 0] {
+            put_frame(&mut frames, |frame| frame.put_bytes(7, length)).unwrap();
+        }
+        let link = async {
+            let mut part = [0; 1_000];
+            while let count @ 1.. = near.read(&mut part).await.unwrap() {
+                tokio::time::sleep(PATIENCE / 25).await;
+                far.write_all(&part[..count]).await.unwrap();
+            }
+            std::future::pending().await
+        };
+        let receiving = store_chunks(&mut receiver, PATIENCE, (), |(), _| Ok(()), Ok);
+        let ends = async { tokio::join!(write_all(&mut sender, &frames, PATIENCE), receiving) };
+        // After a pause of this thread, the link moves before the ends look at their timers.
+        let (sent, stored) = tokio::select! {
+            biased;
+            never = link => never,
+            results = ends => results,
+        };
+        (sent.is_ok(), stored.unwrap().is_ok())
+    }
+
+    #[tokio::test]
+    async fn a_chunk_may_take_long_as_long_as_its_bytes_move() {
+        assert_eq!(transfer(u64::MAX).await, (true, true));
+        assert_eq!(transfer(5_000).await, (false, false));
+    }
 }
