@@ -1,7 +1,7 @@
 //! The health of a node, and of a cluster.
 //!
-//! A node is healthy if it makes progress: it has a leader that commits, it stores what is committed, and its
-//! state machine applies that. Replies to heartbeats aren't enough.
+//! A node is healthy if it makes progress: it has a leader that commits entries and confirms reads, it stores
+//! what is committed, and its state machine applies that. Replies to heartbeats aren't enough.
 //!
 //! With raft-host, call `Host::health` and `Host::cluster_health`. In a runtime of your own:
 //!

@@ -55,7 +55,8 @@ kinds! {
     /// The node lacks entries that were committed more than three election timeouts ago. As a warning: it
     /// hasn't stored the new address of a member yet.
     Lagging = "lagging",
-    /// The node knows of no commit in the current term, or a commit takes more than three election timeouts.
+    /// The node knows of no commit in the current term, or its leader needs more than three election timeouts
+    /// to commit an entry or to confirm a read.
     NoCommit = "no_commit",
     /// The leader refuses writes, because its disk is full.
     LeaderDiskFull = "leader_disk_full",

@@ -200,10 +200,15 @@ impl<S: Storage> Diagnosis<'_, S> {
         self.stages.lacks_commits(self.raft, self.roster)
     }
 
-    /// Returns a problem if this node has no leader, or leads and can't commit.
+    /// Returns a problem if this node has no leader, or leads and can't commit or confirm reads.
     fn why_no_commits(&self, standing: Standing) -> Option<Problem> {
         let (id, role, voters) = (self.raft.id(), self.raft.role(), self.roster.conf_state().voters.len());
         let is_new = self.raft.commit_index().is_zero() && voters > 1;
+        if self.stages.are_reads_late(self.raft) && !self.lacks_commits() {
+            let why = "the voters that respond and have all their data are no majority";
+            let detail = format!("node {id} leads, but can't confirm reads: {why}");
+            return Some(Problem::new(ProblemKind::NoCommit, detail));
+        }
         if role == RoleKind::Leader {
             let (kind, what) = if is_new {
                 (ProblemKind::Bootstrapping, "leads a new cluster that has committed nothing yet")
