@@ -16,7 +16,7 @@ pub(crate) struct LimitOptions {
 }
 
 /// Parses a number of bytes, with or without a unit.
-fn parse_size(text: &str) -> Result<u64, String> {
+pub(super) fn parse_size(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" => 1,

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use raft_proto::NodeId;
 
+use super::limit::parse_size;
 use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id};
 use crate::access::Grant;
 
@@ -97,6 +98,10 @@ pub(crate) struct ServeOptions {
     /// Data directory. It is created if it doesn't exist.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
+    /// Disk space that the data directory may use, such as 20GiB. Set this under a file system quota, which
+    /// the node can't see. It then keeps its log short enough, and warns as on a volume of this size.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(crate) max_disk_bytes: Option<u64>,
     /// Verify this many bytes of the data directory per second, in the background. 0 turns that off.
     #[arg(long, default_value_t = 4 << 20, value_name = "BYTES")]
     pub(crate) verify_rate: u64,

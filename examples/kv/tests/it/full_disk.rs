@@ -116,3 +116,14 @@ fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
     wait_until("the clock of the leases runs again", || applied() >= before + 3);
     assert!(renew().text().contains(r#""TTL":"12""#));
 }
+
+#[test]
+fn a_server_warns_by_the_size_that_its_operator_states() {
+    let cluster = Cluster::start(1, &["--max-disk-bytes", "32MiB"]);
+    let node = &cluster.nodes[0];
+    let warns = || node.get("/health").unwrap().text().contains("enlarge the volume (stated as 32 MiB)");
+    assert!(!warns());
+    (0..7).for_each(|_| _ = node.write("/kv/large", VALUE));
+    wait_until("health has the warning", warns);
+    node.write("/kv/large", VALUE);
+}

@@ -371,6 +371,9 @@ mod tests {
         fs::create_dir(&data).unwrap();
         fs::write(&inner, [0; 10]).unwrap();
         fs::write(&beside, [0; 200]).unwrap();
-        assert_eq!(Marks::of(&data).space(&[inner, beside, missing])[0].machine, 210);
+        fs::write(data.join("RESERVE"), [0; 3_000]).unwrap();
+        fs::write(data.join("log-1"), [0; 40_000]).unwrap();
+        let space = Marks::of(&data).space(&[inner, beside, missing])[0];
+        assert_eq!((space.machine, space.other), (210, 3_000));
     }
 }

@@ -1,9 +1,11 @@
 //! The reasons why a node can't start or continue.
 
+use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;
 use std::{fmt, io};
 
 use crate::applier::{OpenError, describe_panic};
+use crate::disk::snapshot::SnapshotError;
 use crate::disk::{DiskError, GroupId};
 
 /// The reason why a node can't start.
@@ -79,4 +81,10 @@ pub(super) fn not_opened(error: OpenError) -> StartError {
 /// Returns the reason if the part fails or panics.
 pub fn caught<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     std::panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| Err(describe_panic(&*panic)))
+}
+
+/// Returns whether a snapshot has failed because a volume is full, or a quota is used up.
+pub(super) fn lacks_space(error: &SnapshotError) -> bool {
+    let SnapshotError::Io(error) = error else { return false };
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

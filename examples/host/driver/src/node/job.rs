@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use raft_proto::{NodeId, Snapshot};
 
-use super::error::caught;
+use super::error::{caught, lacks_space};
 use super::files::log_queue::LogWritten;
 use crate::applier::{DigestJob, SnapshotJob};
 use crate::disk::internal::Space;
@@ -62,7 +62,7 @@ pub struct Done {
 pub(crate) enum JobOutcome {
     Written(LogWritten),
     Applied,
-    Snapshot(Result<Snapshot, String>),
+    Snapshot(Result<Snapshot, SnapshotFailure>),
     Digest(io::Result<u64>),
     /// The verifier, and whether it has finished a pass.
     Verified(Box<Verifier>, bool),
@@ -76,6 +76,13 @@ pub(crate) enum JobOutcome {
     ChunkStored(Result<Option<Box<SnapshotReceiver>>, SnapshotError>),
     Dropped,
     Failed(Fatal),
+}
+
+/// The reason why a snapshot wasn't made.
+pub(crate) struct SnapshotFailure {
+    pub(crate) reason: String,
+    /// The size of the unfinished file, if the disk had no space for more.
+    pub(crate) full_after: Option<u64>,
 }
 
 /// Some bytes of a snapshot, with its file and its description.
@@ -105,14 +112,15 @@ struct Paced<'a> {
     pace: &'a mut dyn Pace,
     to: &'a mut dyn Write,
     is_pressing: &'a AtomicBool,
+    written: &'a mut u64,
 }
 
 impl Write for Paced<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.is_pressing.load(Ordering::Relaxed) && !self.pace.is_cancelled() {
-            return self.to.write(bytes);
-        }
-        self.pace.write(self.to, bytes)
+        let hurries = self.is_pressing.load(Ordering::Relaxed) && !self.pace.is_cancelled();
+        let count = if hurries { self.to.write(bytes) } else { self.pace.write(self.to, bytes) }?;
+        *self.written += count as u64;
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -154,12 +162,22 @@ impl Job {
         is_pressing: Arc<AtomicBool>,
     ) -> Job {
         Job::new(JobKind::Snapshot, group, move |pace| {
+            let (mut written, mut is_full) = (0, false);
             let make = || -> Result<Snapshot, SnapshotError> {
                 let mut file = store.create(job.metadata, job.book.encode())?;
-                (job.write)(&mut Paced { pace, to: &mut file, is_pressing: &is_pressing })?;
+                (job.write)(&mut Paced {
+                    pace,
+                    to: &mut file,
+                    is_pressing: &is_pressing,
+                    written: &mut written,
+                })?;
                 file.finish()
             };
-            JobOutcome::Snapshot(caught(|| make().map_err(|error| error.to_string())))
+            let made = caught(|| {
+                make().inspect_err(|error| is_full = lacks_space(error)).map_err(|error| error.to_string())
+            });
+            let full_after = is_full.then_some(written);
+            JobOutcome::Snapshot(made.map_err(|reason| SnapshotFailure { reason, full_after }))
         })
     }
 

@@ -15,6 +15,9 @@ impl Engine {
         let footprints = groups.all.values().map(|it| (it.id, it.driver.footprint())).collect();
         let plan = self.budget.review(footprints, groups.awake.len());
         storage.is_pressing.store(plan.is_pressing, Ordering::Relaxed);
+        if plan.measures {
+            storage.measure_soon();
+        }
         for group in groups.all.values_mut() {
             group.driver.set_room(plan.room);
         }
@@ -39,10 +42,12 @@ impl Engine {
             warn!(self.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
         }
         let (id, used, free) = (self.own.id, used >> 20, free >> 20);
+        let stated = self.settings.max_disk_bytes.map(|size| format!(" (stated as {} MiB)", size >> 20));
         let detail = format!(
             "the disk is nearly full: node {id} has {used} MiB in snapshots and state files, and only {free} \
-             MiB for its growth, its log and its next snapshot; enlarge the volume or delete data, but never \
-             log-* or snapshot-*"
+             MiB for its growth, its log and its next snapshot; enlarge the volume{} or delete data, but never \
+             log-* or snapshot-*",
+            stated.unwrap_or_default()
         );
         self.problems.raise(ProblemKind::DiskNearlyFull, detail);
     }

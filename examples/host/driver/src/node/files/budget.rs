@@ -2,6 +2,9 @@
 //!
 //! Beyond the budget, the groups with the longest logs take snapshots, and the writer discards old entries.
 //! The log keeps growing meanwhile, and also for peers that are behind. The *ceiling* bounds both.
+//!
+//! Both follow from the *room*. A measurement doesn't show a quota, so the room is also limited by the size
+//! that the operator states, and by the size at which the files have last found no space.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -28,13 +31,23 @@ pub(crate) struct Plan {
     pub(crate) keeps_for_peers: bool,
     /// Whether the log nears its ceiling, so that snapshots must no longer yield to it.
     pub(crate) is_pressing: bool,
+    /// Whether to measure the volumes now, to learn whether they explain a lack of space.
+    pub(crate) measures: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Budget {
     /// The ceiling in a simulation, which ignores the volume.
     fixed_ceiling: Option<u64>,
+    /// The size of the first volume, as the operator states it.
+    stated: Option<u64>,
     volumes: Vec<Space>,
+    /// The size of the log and the snapshots when they last found no space, unless the volume explains that.
+    remembered: Option<u64>,
+    /// The bytes of an unfinished snapshot, if a write has found no space since the last review.
+    unfinished: Option<u64>,
+    /// The size of the log when a snapshot found no space, until that snapshot is retried.
+    log_at_failure: Option<u64>,
     is_full: bool,
     /// The bytes of all snapshots.
     state: u64,
@@ -53,17 +66,23 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn new(fixed_ceiling: Option<u64>) -> Budget {
-        Budget { fixed_ceiling, ..Budget::default() }
+    pub(crate) fn new(fixed_ceiling: Option<u64>, stated: Option<u64>) -> Budget {
+        Budget { fixed_ceiling, stated, ..Budget::default() }
+    }
+
+    /// Returns the space for the log and the snapshots, by the measurement and the stated size.
+    fn room(&self) -> u64 {
+        let unmeasured = Space { room: u64::MAX, ..Space::default() };
+        let Space { room, machine, other } = self.volumes.first().copied().unwrap_or(unmeasured);
+        self.stated.map_or(room, |size| room.min(size.saturating_sub(machine + other)))
     }
 
     /// Returns less than half of the room beside two snapshots: the next one may have grown by the whole log,
     /// which entries in flight take beyond its ceiling. The lower bound keeps a large state from writing
     /// snapshots all the time.
     fn ceiling(&self) -> u64 {
-        let measured = self.volumes.first().map_or(u64::MAX, |space| space.room);
-        // The measurement doesn't show a quota.
-        let room = if self.is_full { measured.min(self.log + self.state) } else { measured };
+        let limit = if self.is_full { Some(self.log + self.state) } else { self.remembered };
+        let room = self.room().min(limit.unwrap_or(u64::MAX));
         let share = room.saturating_sub(2 * self.state) / 5 * 2;
         self.fixed_ceiling.unwrap_or(share.max(self.state / 2).max(MIN_CEILING))
     }
@@ -76,15 +95,17 @@ impl Budget {
     ///
     /// A node needs room for three copies of its state. In memory, those are its snapshot, its next one and a
     /// received one. On disk, they are the machine's files, a received snapshot and the files made from it.
+    ///
+    /// The remembered size doesn't count, because nothing would end the warning once a quota is raised.
     pub(crate) fn shortage(&self) -> Option<(u64, u64)> {
         let on_disk: u64 = self.volumes.iter().map(|space| space.machine).sum();
         let snapshots = if on_disk > 0 { on_disk } else { 3 * self.state };
-        self.volumes.iter().enumerate().find_map(|(at, &Space { room, machine })| {
+        self.volumes.iter().enumerate().find_map(|(at, &Space { room, machine, .. })| {
             // The first volume is that of the data directory.
             if at > 0 {
                 return (room < machine).then_some((machine, room));
             }
-            let log = MIN_CEILING.min(3 * (self.log + self.state + machine));
+            let (room, log) = (self.room(), MIN_CEILING.min(3 * (self.log + self.state + machine)));
             (room < snapshots + machine + log)
                 .then_some((self.state + on_disk, room.saturating_sub(self.state)))
         })
@@ -93,14 +114,29 @@ impl Budget {
     /// Notes whether the last write has failed for lack of space.
     pub(crate) fn set_full(&mut self, is_full: bool) {
         if is_full && !self.is_full {
-            self.clean_up();
+            self.on_no_space(0);
         }
         self.is_due |= is_full != self.is_full;
         self.is_full = is_full;
     }
 
+    /// Notes that a snapshot, made or received, has found no space after at least this many bytes.
+    pub(crate) fn on_snapshot_too_large(&mut self, written: u64) {
+        self.log_at_failure = Some(self.log);
+        self.on_no_space(written);
+    }
+
+    fn on_no_space(&mut self, unfinished: u64) {
+        self.unfinished = self.unfinished.max(Some(unfinished));
+        self.clean_up();
+    }
+
     pub(crate) fn on_measured(&mut self, volumes: Vec<Space>) {
         if self.fixed_ceiling.is_none() {
+            // The volume itself is full, so a later measurement will show when that has ended. The margin is
+            // for the reserve, and for a snapshot that was in progress.
+            let room = volumes.first().map_or(u64::MAX, |space| space.room);
+            self.remembered.take_if(|size| room <= *size + self.state + MIN_CEILING);
             self.volumes = volumes;
             self.is_due = true;
         }
@@ -150,10 +186,19 @@ impl Budget {
         self.is_due = false;
         self.reviewed = self.log;
         self.state = groups.iter().map(|(_, it)| it.state).sum();
+        let size = self.log + self.state;
+        let failed_at = self.unfinished.take().map(|unfinished| size + unfinished);
+        // Files that have outgrown the remembered size show that the limit was raised.
+        self.remembered = failed_at.or(self.remembered.filter(|limit| size <= limit + MIN_CEILING));
         let (budget, is_over) = (self.bytes(), self.log > self.ceiling());
         // Entries wait only if that helps. Otherwise they may fill the disk.
         let will_shrink = groups.iter().any(|(_, it)| it.is_in_progress || it.unapplied > budget / 2);
-        let snapshots = choose(groups, budget);
+        // New entries would use up the space that a trim has freed before a failed snapshot's pause is over.
+        let snapshots = if self.log_at_failure.take_if(|before| self.log < *before).is_some() {
+            groups.iter().filter(|(_, it)| it.has_failed).map(|(id, _)| *id).take(MAX_SNAPSHOTS).collect()
+        } else {
+            choose(groups, budget)
+        };
         let max_in_flight = Room::default()
             .max_in_flight
             .min(usize::try_from(self.ceiling() / 8 / awake.max(1) as u64 + 1).unwrap_or(usize::MAX));
@@ -166,7 +211,9 @@ impl Budget {
         // The log may be long only because a snapshot was slow, which is no reason to give up on a peer.
         let keeps_for_peers = !(is_over && self.has_spared_peers);
         self.has_spared_peers = is_over && (self.has_spared_peers || trim.is_some());
-        Plan { snapshots, room, trim, keeps_for_peers, is_pressing: self.log > self.ceiling() / 8 * 5 }
+        let is_pressing = self.log > self.ceiling() / 8 * 5;
+        let measures = failed_at.is_some() && self.fixed_ceiling.is_none();
+        Plan { snapshots, room, trim, keeps_for_peers, is_pressing, measures }
     }
 }
 
@@ -194,13 +241,21 @@ mod tests {
 
     /// Reviews groups that have these MiB of state and of log, on a volume of this size.
     fn review(volume: u64, groups: &[(u64, u64)]) -> (Budget, Plan) {
-        let mut budget = Budget::new(None);
-        budget.on_measured(vec![Space { room: volume * MIB, machine: 0 }]);
+        let mut budget = Budget::new(None, None);
+        measure(&mut budget, volume);
+        let plan = review_again(&mut budget, groups);
+        (budget, plan)
+    }
+
+    fn measure(budget: &mut Budget, volume: u64) {
+        budget.on_measured(vec![Space { room: volume * MIB, ..Space::default() }]);
+    }
+
+    fn review_again(budget: &mut Budget, groups: &[(u64, u64)]) -> Plan {
         budget.on_written(groups.iter().map(|(_, log)| log * MIB).sum(), None);
         let footprint =
             |&(state, log)| Footprint { state: state * MIB, log: log * MIB, ..Footprint::default() };
-        let plan = budget.review((0..).map(GroupId).zip(groups.iter().map(footprint)).collect(), 1);
-        (budget, plan)
+        budget.review((0..).map(GroupId).zip(groups.iter().map(footprint)).collect(), 1)
     }
 
     #[test]
@@ -234,18 +289,69 @@ mod tests {
         let footprint = Footprint { log: 3 * MIB, ..Footprint::default() };
         let plan = budget.review((0..100).map(|id| (GroupId(id), footprint)).collect(), 1);
         assert_eq!((plan.trim.map(|it| it.recent_bytes), plan.snapshots.len()), (Some(0), MAX_SNAPSHOTS));
+        assert!(plan.measures);
         budget.set_full(false);
+        measure(&mut budget, 100_000);
+        assert_eq!(budget.ceiling(), review(300, &[]).0.ceiling());
+        assert!(budget.shortage().is_none());
+    }
+
+    #[test]
+    fn a_stated_size_counts_like_that_of_a_volume() {
+        for (volume, state) in [(u64::MAX, 30), (100_000 * MIB, 30), (100_000 * MIB, 120), (200 * MIB, 30)] {
+            let mut budget = Budget::new(None, Some(376 * MIB));
+            budget.on_measured(vec![Space { room: volume, machine: 0, other: 16 * MIB }]);
+            review_again(&mut budget, &[(state, 70)]);
+            let (whole, _) = review(360.min(volume / MIB), &[(state, 70)]);
+            assert_eq!((budget.ceiling(), budget.shortage()), (whole.ceiling(), whole.shortage()));
+            assert_eq!(budget.shortage().is_some(), state == 120);
+        }
+        let mut budget = Budget::new(None, Some(480 * MIB));
+        budget.on_measured(vec![Space { room: u64::MAX, machine: 180 * MIB, other: 0 }]);
+        assert_eq!(budget.shortage(), Some((180 * MIB, 300 * MIB)));
+    }
+
+    #[test]
+    fn the_size_of_a_failure_is_forgotten_if_the_volume_explains_it_or_the_files_outgrow_it() {
+        let failed = || {
+            let (mut budget, _) = review(100_000, &[(50, 350)]);
+            budget.on_snapshot_too_large(40 * MIB);
+            review_again(&mut budget, &[(50, 350)]);
+            assert_eq!(budget.ceiling(), review(440, &[(50, 0)]).0.ceiling());
+            budget
+        };
+        let mut budget = failed();
+        [456, 100_000].into_iter().for_each(|volume| measure(&mut budget, volume));
         assert_eq!(budget.bytes(), BYTES);
+        let mut budget = failed();
+        review_again(&mut budget, &[(300, 150)]);
+        assert!(budget.bytes() < BYTES);
+        review_again(&mut budget, &[(400, 150)]);
+        assert_eq!(budget.bytes(), BYTES);
+    }
+
+    #[test]
+    fn a_snapshot_that_found_no_space_is_retried_once_the_log_has_shrunk() {
+        let (mut budget, _) = review(100_000, &[(50, 350)]);
+        budget.on_snapshot_too_large(0);
+        let failed = Footprint { state: 50 * MIB, has_failed: true, ..Footprint::default() };
+        let plans = [350, 360, 250, 240].map(|log| {
+            budget.on_written(log * MIB, None);
+            budget.review(vec![(GroupId(0), failed)], 1)
+        });
+        assert_eq!(plans[0].trim.as_ref().map(|it| it.recent_bytes), Some(0));
+        assert_eq!(plans.map(|plan| plan.snapshots.len()), [0, 0, 1, 0]);
     }
 
     #[test]
     fn without_a_warning_a_machine_on_disk_has_room_to_catch_up() {
         // Each volume has these MiB in all, and these in the machine's files.
         let warns = |volumes: &[(u64, u64)]| {
-            let mut budget = Budget::new(None);
+            let mut budget = Budget::new(None, None);
             let space = |&(size, machine): &(u64, u64)| Space {
                 room: (size - machine) * MIB,
                 machine: machine * MIB,
+                other: 0,
             };
             budget.on_measured(volumes.iter().map(space).collect());
             budget.shortage().is_some()

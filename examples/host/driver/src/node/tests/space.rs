@@ -72,3 +72,42 @@ fn a_full_list_of_groups_refuses_a_new_one_by_name() {
     let added = world.nodes.get_mut(&1).unwrap().add_group(GroupId(1), [id(1)], Text::default());
     assert!(added.unwrap_err().to_string().starts_with("the list of groups is full"));
 }
+
+#[test]
+fn a_stated_size_warns_on_a_large_volume_and_needs_its_unit() {
+    let mut world = World::tuned(1, |it| it.max_disk_bytes = Some(1 << 20));
+    assert!(!world.nodes[&1].health().has(ProblemKind::DiskNearlyFull));
+    world.write(1, vec![1; 400_000]).unwrap();
+    world.until(|it| it.nodes[&1].health().has(ProblemKind::DiskNearlyFull).then_some(()));
+
+    let mut settings = world.settings(2, 2);
+    settings.max_disk_bytes = Some(376);
+    let refused = Node::start(settings, Text::default(), world.now).err().unwrap();
+    assert!(refused.to_string().contains("give it in bytes"), "{refused}");
+}
+
+#[test]
+fn a_snapshot_that_finds_no_space_is_retried_as_soon_as_the_covered_entries_are_gone() {
+    use crate::disk::internal::simulated::{Fault, Guard, with_fault};
+
+    let _system = Guard::new(1);
+    let mut world = World::tuned(1, |it| {
+        it.tuning.disk.as_mut().unwrap().log_file_bytes = 16_000;
+        it.snapshot_every = 30;
+    });
+    let snapshot = |world: &World| world.nodes[&1].status(FIRST).unwrap().snapshot;
+    while snapshot(&world) == 0 {
+        world.write(1, vec![1; 3_000]).unwrap();
+    }
+    let (first, long) = (snapshot(&world), log_bytes(&world, 1));
+    world.write(1, "more").unwrap();
+    let (now, node) = (world.now, world.nodes.get_mut(&1).unwrap());
+    node.engine.groups.touch(FIRST).unwrap().driver.request_snapshot();
+    while !node.health().has(ProblemKind::SnapshotFailed) {
+        let Some(Action::Run(job)) = node.poll(now).unwrap() else { panic!("no snapshot has begun") };
+        let fault = (job.kind() == JobKind::Snapshot).then_some(Fault::Full);
+        node.handle(now, Input::Done(with_fault(fault, || job.run())));
+    }
+    world.run(2);
+    assert!(snapshot(&world) > first && log_bytes(&world, 1) < long / 2);
+}

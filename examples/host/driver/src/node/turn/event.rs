@@ -1,13 +1,12 @@
 //! The events that the transport reports to the node.
 
-use std::io::ErrorKind;
-
 use raft_proto::NodeId;
 
 use crate::disk::snapshot::SnapshotError;
 use crate::disk::{GroupId, Uid};
 use crate::handshake::hello::Dispute;
 use crate::handshake::{Finding, Identity};
+use crate::node::error::lacks_space;
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
 
@@ -69,8 +68,6 @@ impl PeerEvent {
 
     /// Returns the event for a received snapshot that couldn't be stored, if the node must know.
     pub fn of_unstored_snapshot(group: GroupId, error: &SnapshotError) -> Option<PeerEvent> {
-        let SnapshotError::Io(error) = error else { return None };
-        let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        is_full.then_some(PeerEvent::SnapshotTooLarge(group))
+        lacks_space(error).then_some(PeerEvent::SnapshotTooLarge(group))
     }
 }
