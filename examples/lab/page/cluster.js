@@ -27,28 +27,31 @@ export function isCut(faults, from, to) {
 
 /**
  * Tells whether the cluster can work: the groups of voters, all voters, those that run and can talk to each
- * other, those of them that lost their memory, how many must agree, and how many more may fail. In a joint
- * configuration the weaker group counts.
+ * other, those of them that lost their memory, how many must agree, how many more may fail, whether it has
+ * stopped for good, and whether no node has any data. In a joint configuration the weaker group counts.
  */
 export function standing(frame, faults = []) {
   const members = membersOf(frame);
   const groups = [members.voters, members.voters_outgoing ?? []].filter((group) => group.length);
-  const hasForgotten = (id) => ['blank', 'catching up'].includes(nodeOf(frame, id)?.standing);
+  const hasForgotten = (id) => nodeOf(frame, id)?.state === 'wiped'
+    || ['blank', 'catching up'].includes(nodeOf(frame, id)?.standing);
   const isNew = frame.nodes.every((node) => !node.commit);
   const runs = (id) => nodeOf(frame, id)?.state === 'running';
   const talk = (a, b) => a === b || (!isCut(faults, a, b) && !isCut(faults, b, a));
   const all = [...new Set(groups.flat())].sort((a, b) => a - b);
-  let best = { present: [], spare: -Infinity };
-  for (const center of all.filter(runs)) {
-    const present = all.filter((id) => runs(id) && talk(center, id));
+  const spareOf = (present) => {
     const remember = present.filter((id) => !hasForgotten(id));
     const spares = (nodes, needed) => groups.map((group) => group.filter((id) => nodes.includes(id)).length - needed(group));
     // Those that remember their votes must be a majority: of the old voters during a change, or one of two
     // voters. In a new cluster it is also enough that all voters agree.
     const memories = (group) => (groups.length === 1 && group.length === 2 ? 1 : majority(group));
     const byMemory = Math.min(...spares(present, majority), spares(remember, memories).at(-1));
-    const spare = isNew ? Math.max(byMemory, present.length - all.length) : byMemory;
-    if (spare > best.spare) best = { present, spare };
+    return isNew ? Math.max(byMemory, present.length - all.length) : byMemory;
+  };
+  let best = { present: [], spare: -Infinity };
+  for (const center of all.filter(runs)) {
+    const present = all.filter((id) => runs(id) && talk(center, id));
+    if (spareOf(present) > best.spare) best = { present, spare: spareOf(present) };
   }
   const [group = []] = groups;
   return {
@@ -59,6 +62,8 @@ export function standing(frame, faults = []) {
     needed: majority(group),
     spare: best.spare,
     works: best.spare >= 0,
+    isLost: groups.length > 0 && spareOf(all) < 0,
+    isEmpty: !groups.length && frame.nodes.length > 0 && frame.nodes.every((node) => hasForgotten(node.id)),
     leader: leaderOf(frame),
   };
 }

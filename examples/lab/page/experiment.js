@@ -73,8 +73,10 @@ export class Experiment {
     const spare = n - needed;
     // The experiment begins with a complete cluster.
     const isBroken = this.at === 0 && now.present.length < n;
-    const key = JSON.stringify([this.at, this.busy, n, isBroken, this.victim(now), allowed, kind, t('language')]);
+    const key = JSON.stringify([this.at, this.busy, n, isBroken, now.isLost, this.victim(now), allowed, kind, t('language')]);
     fill(byId('try'), key, () => {
+      // No step can succeed, and the headline says why.
+      if (now.isLost || !n) return [];
       const title = h('h2', {}, t('tryTitle', n, spare));
       if (!allowed && kind === 'lab') return [h('p', { class: 'hint' }, t('fixed'))];
       if (!allowed) {

@@ -6,9 +6,10 @@ import { marked } from './glossary.js';
 import { say, t } from './words.js';
 
 /** Returns the sentence for a state of the cluster, and whether it is good news. */
-function sentence(now, health) {
+function sentence(now, health, kind) {
   const [n, present] = [now.voters.length, now.present.length];
   const [next, old] = now.groups;
+  if (now.isLost) return ['bad', t('lostMajority', kind === 'lab')];
   if (old) return [now.works ? 'wait' : 'bad', t('changing', old, next, now.works)];
   if (!now.works && present >= now.needed) return ['bad', t('forgetful', present, n, now.forgetful)];
   if (!now.works) return ['bad', t('stuck', present, n, now.needed)];
@@ -19,7 +20,7 @@ function sentence(now, health) {
 }
 
 /** Shows the voters as seats. Those that a majority needs are bracketed, unless there are two majorities. */
-export function renderHeadline({ frame, faults, connected, verdict, health }) {
+export function renderHeadline({ frame, faults, connected, verdict, health, kind, allowed }) {
   const place = byId('headline');
   if (verdict) {
     const words = say(verdict);
@@ -36,8 +37,10 @@ export function renderHeadline({ frame, faults, connected, verdict, health }) {
     return;
   }
   const now = standing(frame, faults);
+  // Only a page that controls the nodes sees them all. Elsewhere, empty nodes may be waiting to be added.
+  now.isLost ||= now.isEmpty && allowed;
   now.unhealthy = unhealthy(now, health);
-  const [mood, [first, second]] = sentence(now, health);
+  const [mood, [first, second]] = sentence(now, health, kind);
   const key = JSON.stringify([now.voters, now.present, now.forgetful, now.unhealthy, first, second]);
   fill(place, key, () => {
     const { voters, present, forgetful, groups } = now;
@@ -52,6 +55,7 @@ export function renderHeadline({ frame, faults, connected, verdict, health }) {
     return [
       h('div', { class: `seats ${mood}`, role: 'img', 'aria-label': t('seats', present.length, voters.length, now.needed) }, seats),
       h('p', { class: 'sentence' }, h('strong', {}, first), ' ', marked(second)),
+      now.isLost && kind === 'lab' && h('a', { href: '#lab/' }, t('newRun')),
     ];
   });
 }

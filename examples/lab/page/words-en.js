@@ -60,6 +60,12 @@ export const en = {
     `${present} of ${n} nodes are left, but ${ids.length > 1 ? 'some have' : `node ${ids[0]} has`} lost the data.`,
     'Such a vote can\'t decide, so nothing can be written until another node returns.',
   ],
+  lostMajority: (isLab) => [
+    'The cluster has stopped for good, because too many disks are erased.',
+    'That is right: the others are no majority and may lack confirmed writes, which going on would lose unnoticed.'
+      + (isLab ? '' : ' To start afresh, stop all nodes, delete their data (raft-kv-data for “raft-kv cluster”), and '
+      + 'create the cluster again. “raft-kv recover” keeps the data that is left.'),
+  ],
   changing: (old, next, works) => [
     `The members are changing from ${old.join(', ')} to ${next.join(', ')}.`,
     works ? 'Until that is done, a majority of each group must agree.'

@@ -42,6 +42,14 @@ test('a link with a mistake is explained', async () => {
   await page.check();
 });
 
+test('two erased disks stop the cluster for good, and a new run starts afresh', async () => {
+  const page = await open(`${address}#lab/0:spread;3:wipe=2;3:wipe=3;4:restart=2;4:restart=3@9`);
+  await page.locator('#headline').getByText('stopped for good').waitFor();
+  await page.locator('#headline').getByRole('link', { name: 'Start a new run' }).click();
+  await page.locator('#headline').getByText('3 nodes. 2 must agree.').waitFor();
+  await page.check();
+});
+
 test('every mistake in a link is explained in Chinese, too', async () => {
   const links = [
     'nodes=8', 'sed=1', 'nodes', '2', '2:kil=1', '2:kill', '2:kill=0', '2:kill=1,2', '2:delay=1,2', '2:hold=1,0', '2:write=a+b',

@@ -59,6 +59,22 @@ test('a cluster works if its voters can decide by the table of the core', () => 
   }
 });
 
+test('a cluster has stopped for good if no returning node would give it a majority', () => {
+  const kinds = {
+    f: { standing: 'full' }, s: { standing: 'full', state: 'stopped' }, u: { state: 'unreachable' },
+    w: { standing: 'full', state: 'wiped' }, b: { standing: 'blank', commit: 0 }, c: { standing: 'catching up' },
+    e: { standing: 'blank', commit: 0, conf_state: { voters: [] } },
+  };
+  const isLost = (letters) => {
+    const ids = [...letters].map((_, at) => at + 1);
+    const all = frame(ids, ids);
+    all.nodes.forEach((node, at) => Object.assign(node, { commit: 5 }, kinds[letters[at]]));
+    return standing(all).isLost;
+  };
+  for (const nodes of ['fbb', 'sbb', 'fww', 'fwb', 'fcc', 'ffbb', 'ffbbb']) assert.ok(isLost(nodes), nodes);
+  for (const nodes of ['fff', 'fss', 'fsb', 'fuu', 'sw', 'bbb', 'e', 'ffc', 'fssbb']) assert.ok(!isLost(nodes), nodes);
+});
+
 test('an entry has a term and a stage', () => {
   const node = { terms: [[1, 1], [4, 3]], applied: 2, commit: 3, durable: 4 };
   assert.deepEqual([1, 3, 4, 9].map((index) => termAt(node, index)), [1, 1, 3, 3]);
