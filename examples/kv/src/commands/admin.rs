@@ -259,7 +259,7 @@ fn table(answer: &Value) -> String {
         let id = number(member, "id");
         let role = if id.is_some() && id == leader { "leader" } else { text(member, "role").unwrap_or("-") };
         let raft = text(member, "raft_addr").unwrap_or("-");
-        let http = text(member, "http_addr").map_or_else(|| "-".to_string(), |http| format!("http://{http}"));
+        let http = text(member, "http_addr").map_or_else(|| "-".to_string(), super::requests::url);
         // Earlier releases stored any text as an address.
         let [raft, http] = [raft, &http].map(|addr| addr.escape_debug().to_string());
         let _ = writeln!(table, "node {:<3} {role:<14} raft {raft:<22} {http}", or_dash(id));

@@ -136,7 +136,7 @@ Created {new} with {keys} keys, at revision {revision}. {old} is unchanged.
 1. Start node {id} as before, but without --restored-copy, and with --data-dir {new}
    It is a cluster of its own and serves clients at once.
 2. Start each other node with `raft-kv start` and an empty data directory, and add it:
-   raft-kv member add --url http://IP:PORT --id ID --raft-addr HOST:PORT
+   raft-kv member add --url URL --id ID --raft-addr HOST:PORT
 3. Don't start any node with its old data directory. Keep {old} until you have checked the data."
     )
 }

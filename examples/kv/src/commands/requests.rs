@@ -90,6 +90,11 @@ pub(crate) fn client() -> Result<Client, Exit> {
     Ok(access.client.clone())
 }
 
+/// Returns the URL at which this command reaches a server.
+pub(crate) fn url(addr: &str) -> String {
+    format!("{}://{addr}", ACCESS.get().map_or("http", |access| access.client.scheme()))
+}
+
 /// Returns the servers that a command asks, in this order. See [`default`] for commands without `--url`.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::Exit;
-use crate::commands::requests::{fetch, hosts, number, refused, run, text};
+use crate::commands::requests::{fetch, hosts, number, refused, run, text, url};
 use crate::options::StatusOptions;
 use crate::output::{self, show};
 
@@ -182,7 +182,7 @@ fn table(nodes: &BTreeMap<u64, String>, found: &Answers) -> String {
             (None, Some(Exit::Failed(why))) => why.clone(),
             (None, _) => "doesn't respond".to_owned(),
         };
-        let url = addr.map_or_else(|| "-".to_owned(), |addr| format!("http://{addr}"));
+        let url = addr.map_or_else(|| "-".to_owned(), |addr| url(addr));
         let _ = writeln!(table, "node {id:<3} {url:<29} {line}{}", membership_note(members, id));
     }
     if let Some(health) = &found.health {

@@ -46,9 +46,10 @@ pub(super) fn router(api: &Arc<Api>) -> Router {
         .route("/set", get(bind(api, keys::demo_set)).head(bind(api, no_method)))
         .route("/get", get(bind(api, keys::demo_get)))
         .route("/status", get(bind(api, monitoring::status)))
-        .route("/health", get(bind(api, monitoring::health)))
+        // HAProxy probes with OPTIONS by default.
+        .route("/health", get(bind(api, monitoring::health)).options(bind(api, monitoring::health)))
         .route("/cluster/health", get(bind(api, monitoring::cluster_health)))
-        .route("/ready", get(bind(api, monitoring::ready)))
+        .route("/ready", get(bind(api, monitoring::ready)).options(bind(api, monitoring::ready)))
         .route("/metrics", get(bind(api, monitoring::metrics)))
         .route("/backup", get(bind(api, backup::download)))
         .route("/restore", get(bind(api, restore::state)).put(bind(api, restore::step)))

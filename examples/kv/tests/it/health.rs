@@ -126,3 +126,22 @@ fn each_warning_has_an_alert() {
         );
     }
 }
+
+#[test]
+fn the_default_probe_of_haproxy_gets_the_status_of_a_get() {
+    let mut cluster = Cluster::new(2, &["--request-timeout-ms", "500"]);
+    let (http, etcd) = (cluster.nodes[0].http, cluster.serve_etcd()[0]);
+    cluster.start_all();
+    let expect = |status: &str| {
+        for (addr, path) in [(http, "/ready"), (http, "/health"), (etcd, "/readyz"), (etcd, "/health")] {
+            let probe = format!("OPTIONS {path} HTTP/1.0\r\n\r\n");
+            let response = || crate::harness::exchange(addr, probe.as_bytes()).unwrap_or_default();
+            wait_until(&format!("{path} returns {status}"), || {
+                response().get(9..12) == Some(status.as_bytes())
+            });
+        }
+    };
+    expect("200");
+    cluster.nodes[1].kill();
+    expect("503");
+}
