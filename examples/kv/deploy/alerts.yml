@@ -179,6 +179,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon refuse clients. Raise its limit on open files."
 
+      - alert: RaftKvReloadFailed
+        expr: raft_problem{job=~".*raft-kv.*", kind="reload_failed"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} still uses its old certificates or tokens. Its log has the reason."
+
       - alert: RaftKvCertificateExpires
         expr: >
           raft_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400

@@ -51,6 +51,7 @@ pub(crate) fn etcd_acceptor(
 }
 
 /// A reason why clients refuse a server's certificate.
+#[derive(Clone)]
 pub(crate) struct Flaw {
     pub(crate) why: String,
     /// Whether all clients do, whichever host name they use.

@@ -106,13 +106,17 @@ impl Files {
 
     /// Replaces the certificate by one for this node that begins and ends some days from now.
     fn sign(&self, node: u64, days: Range<i64>) {
+        self.sign_for(&[&format!("node-{node}.raft"), "cluster.raft"], days.start * DAY..days.end * DAY);
+    }
+
+    fn sign_for(&self, names: &[&str], seconds: Range<i64>) {
         let mut params =
-            CertificateParams::new([format!("node-{node}.raft"), "cluster.raft".to_owned()]).unwrap();
+            CertificateParams::new(Vec::from_iter(names.iter().map(|it| it.to_string()))).unwrap();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-        let date = |days: i64| {
-            date_time_ymd(1970, 1, 1) + Duration::from_secs(now.checked_add_signed(days * 86_400).unwrap())
+        let date = |seconds: i64| {
+            date_time_ymd(1970, 1, 1) + Duration::from_secs(now.checked_add_signed(seconds).unwrap())
         };
-        (params.not_before, params.not_after) = (date(days.start), date(days.end));
+        (params.not_before, params.not_after) = (date(seconds.start), date(seconds.end));
         let key = KeyPair::generate().unwrap();
         fs::write(self.path("cert"), params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();
         fs::write(self.path("key"), key.serialize_pem()).unwrap();
@@ -134,6 +138,8 @@ impl Files {
         }
     }
 }
+
+const DAY: i64 = 86_400;
 
 /// A note about a file that openssl can't read.
 const MARKED: &str = "the file begins with a byte order mark";
@@ -189,6 +195,47 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     files.sign(2, -1..20);
     signal("HUP", node.pid());
     node.wait_log(&["settings not reloaded, the old ones stay"]);
+}
+
+#[test]
+fn a_certificate_is_loaded_by_itself_once_it_is_valid() {
+    let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--reload-credentials"]));
+    let node = &mut cluster.nodes[0];
+    files.use_for(node);
+    files.sign(1, -1..365);
+    node.start();
+    let warns = || node.get("/health").is_ok_and(|health| health.text().contains("reload_failed"));
+    wait_until("the node is healthy", || node.get("/health").is_ok_and(|health| health.status == 200));
+    files.sign(1, 3..20);
+    wait_until("health has the failure", warns);
+    assert_eq!(node.get("/health").unwrap().status, 200);
+    files.sign_for(&["node-1.raft"], 4..20 * DAY);
+    node.wait_log(&["this node's certificate expires soon"]);
+    wait_until("the failure ends", || !warns());
+}
+
+#[test]
+fn a_reload_refuses_new_files_as_a_check_does_but_not_those_in_use() {
+    let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--https"]));
+    let (node, for_etcd) = (&mut cluster.nodes[0], Files::new());
+    files.use_for(node);
+    node.serve_etcd();
+    for kind in ["cert", "key"] {
+        node.set_argument(&format!("--etcd-{kind}"), for_etcd.path(kind));
+    }
+    files.sign(1, -1..365);
+    for_etcd.sign(1, -9..-3);
+    node.start();
+    let reload = |texts: &[&str]| {
+        signal("HUP", node.pid());
+        node.wait_log(texts);
+    };
+    reload(&["settings reloaded"]);
+    for_etcd.sign(1, -9..-2);
+    reload(&["the old ones stay", "has expired"]);
+    for_etcd.sign(1, -1..365);
+    files.sign_for(&["node-1.raft"], -DAY..365 * DAY);
+    reload(&["the old ones stay", "not for cluster.raft"]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Changes settings while a server runs.
 
 use std::path::Path;
+use std::process::Stdio;
 
 use crate::harness::{Cluster, Node, program, signal, wait_until};
 use crate::output::Run;
@@ -94,11 +95,45 @@ fn changed_files_are_reported_and_loaded_only_with_the_option() {
     write("node.toml", "https = true\nreload-credentials = true");
     reload(node, "settings reloaded");
 
+    // A file needs no final line break, and doesn't wait for an invalid one.
+    write("certificates/node-1.pem", "broken\n");
     write("tokens", "admin 0123456789abcdef");
-    node.wait_log(&["the old ones stay", "may be half-written"]);
-    assert!(writes("new"));
+    wait_until("the token is replaced", || writes("old"));
+    assert!(!writes("new"));
+    let show = |command: &[&str]| {
+        let access =
+            ["--ca".as_ref(), ca.as_path(), "--token-file".as_ref(), &path("old")].map(Path::to_owned);
+        program().args(command).args(["--url", &format!("https://{}", node.http)]).args(access).run().stdout
+    };
+    wait_until("health has the failure", || show(&["status"]).contains("[reload_failed]"));
+    assert_eq!(node.logged("settings not reloaded, the old ones stay"), 1, "further attempts aren't logged");
+
+    write("tokens", "no right\n");
     std::fs::remove_dir_all(&certificates).unwrap();
     certify(&certificates, "1");
-    write("tokens", "admin 0123456789abcdef\n");
-    wait_until("the new certificates and the token work", || writes("old"));
+    wait_until("the new certificates work", || writes("old"));
+    wait_until("health has the other failure", || show(&["status"]).contains("[reload_failed]"));
+    write("tokens", "admin 0123456789abcdef");
+    wait_until("the failure ends with the old file's return", || {
+        let status = show(&["status"]);
+        status.contains("leader") && !status.contains("[reload_failed]")
+    });
+    for command in [&["status"][..], &["member", "list"]] {
+        assert!(show(command).contains(&format!(" https://{}", node.http)), "{command:?}");
+    }
+}
+
+#[test]
+fn a_signal_does_not_end_a_server_that_still_reads_its_configuration() {
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("node.toml");
+    assert!(crate::harness::command("mkfifo").arg(&pipe).status().unwrap().success());
+    let mut server = program();
+    server.args(["start", "--config"]).arg(&pipe).stderr(Stdio::null());
+    let mut server = server.spawn().unwrap();
+    // This waits until the server has opened the other end.
+    let writer = std::fs::File::options().write(true).open(&pipe).unwrap();
+    signal("HUP", server.id());
+    drop(writer);
+    assert_eq!(server.wait().unwrap().code(), Some(2), "it goes on, and finds that the options are missing");
 }

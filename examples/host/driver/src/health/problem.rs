@@ -81,6 +81,8 @@ kinds! {
     /// A warning: the node has refused all writes of its clients as overloaded for five seconds or more, or
     /// a tenth of them for ten to fifteen seconds.
     Overloaded = "overloaded",
+    /// A warning: the service can't load its changed certificates or settings, and uses the old ones.
+    ReloadFailed = "reload_failed",
     /// A kind that only a later version knows.
     #[serde(other)]
     Unknown = "unknown",

@@ -129,7 +129,8 @@ fn is_date(refusal: &Refusal) -> bool {
 /// Describes a number of seconds.
 fn span(seconds: u64) -> String {
     let (number, unit) = match seconds {
-        0..7_200 => (seconds / 60, "minutes"),
+        0..120 => (seconds, "seconds"),
+        120..7_200 => (seconds / 60, "minutes"),
         7_200..172_800 => (seconds / 3_600, "hours"),
         _ => (seconds / 86_400, "days"),
     };
