@@ -225,7 +225,12 @@ fn a_reload_refuses_new_files_as_a_check_does_but_not_those_in_use() {
     }
     files.sign(1, -1..365);
     for_etcd.sign(1, -9..-3);
+    let clients = for_etcd.path("clients");
+    fs::copy(for_etcd.path("ca"), &clients).unwrap();
+    node.set_argument("--etcd-client-ca", &clients);
     node.start();
+    // The expired certificate doesn't prevent a change of the clients' CA.
+    fs::copy(Files::new().path("ca"), &clients).unwrap();
     let reload = |texts: &[&str]| {
         signal("HUP", node.pid());
         node.wait_log(texts);

@@ -9,6 +9,8 @@ use raft_etcd::{Code, Error};
 /// The time that is left for the reply: this share of the client's, up to a limit.
 const REPLY_DIVISOR: u32 = 20;
 const MAX_REPLY_TIME: Duration = Duration::from_millis(100);
+/// The time before its deadline from which raft-host begins no further attempt of a request.
+const EARLY_END: Duration = Duration::from_millis(20);
 
 /// Reads up to eight digits and a unit. Returns `None` for anything else, which then sets no limit.
 pub(super) fn parse(value: &[u8]) -> Option<Duration> {
@@ -50,7 +52,7 @@ impl ClientDeadline {
     /// Returns whether an error at this time only says that the client's time has run out. Some steps end a
     /// moment early, because their next attempt would come too late.
     fn explains(self, error: &Error, now: Instant) -> bool {
-        error.code == Code::Unavailable && now + self.reply_time >= self.for_steps()
+        error.code == Code::Unavailable && now + self.reply_time.max(EARLY_END) >= self.for_steps()
     }
 }
 
@@ -79,6 +81,8 @@ mod tests {
             assert_eq!([1_000, 150, 100, 0].map(|left| explains(error, left)), [false, true, true, true]);
         }
         assert!(!deadline.explains(&Error::TOO_MANY_REQUESTS, deadline.end));
+        let hasty = ClientDeadline::after(Duration::from_millis(200));
+        assert!(hasty.explains(&Error::NO_LEADER, hasty.for_steps() - EARLY_END));
     }
 
     #[test]
