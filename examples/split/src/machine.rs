@@ -79,6 +79,11 @@ impl Machine {
         if !machine.replicas.contains_key(&FIRST) {
             machine.open(FIRST, MemoryStorage::joining())?;
         }
+        // An earlier version stored no empty replica, so this machine can't tell whether it has voted there.
+        let next = machine.replicas.values().filter_map(|replica| Some(replica.state.next.as_ref()?.1));
+        for group in Vec::from_iter(next.filter(|next| !machine.replicas.contains_key(next))) {
+            machine.open(group, MemoryStorage::joining())?;
+        }
         Ok(machine)
     }
 
