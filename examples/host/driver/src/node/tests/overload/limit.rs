@@ -71,8 +71,30 @@ fn stuck_groups_leave_room_for_another_and_take_no_more() {
 }
 
 #[test]
-fn a_stall_of_all_groups_admits_at_most_twice_the_limit() {
-    for (groups, most) in [(1, 10), (20, 20)] {
+fn a_group_works_however_many_others_are_stuck_with_urgent_writes() {
+    let mut plant = limited(slow_machines(), 1, 4, 16);
+    write(&mut plant, 0, 1..4);
+    plant.run(ms(1_000));
+    for (group, least) in [(1, 8), (2, 1), (3, 1)] {
+        plant.stalls[0] = Some(ms(60_000));
+        for _ in 0..100 {
+            let urgent = Request::write_with("", WritePolicy::new().urgent(true), drop);
+            plant.ask(0, urgent.in_group(GroupId(group)));
+        }
+        plant.run(ms(2_000));
+        let before = in_flight(&plant, 0, 4);
+        let results = write(&mut plant, 0, [0; 20]);
+        plant.run(ms(1));
+        assert!(in_flight(&plant, 0, 4) + results.try_iter().count() >= before + least, "{group} stuck");
+        plant.run(ms(1_000));
+        assert_eq!(in_flight(&plant, 0, 4), before);
+    }
+}
+
+#[test]
+fn a_stall_of_all_groups_admits_twice_the_limit_and_then_one_write_at_a_time() {
+    // A group counts as stuck after 1.5 s, which happens five times.
+    for (groups, most) in [(1, 10), (20, 2 * 10 + 5)] {
         let mut plant = limited(Costs { delay: ms(1), ..Costs::default() }, 3, groups, 10);
         plant.disks_stall_until = plant.now + ms(9_000);
         for step in 0..80 {
