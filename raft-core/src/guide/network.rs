@@ -20,6 +20,7 @@
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [a mixed cluster with etcd]: super::from_etcd#a-mixed-cluster-with-etcd
 //! [commit group]: super::glossary#commit-group
+//! [fetches entries]: super::storage#reading-in-the-background
 //! [fences]: super::glossary#fence
 //! [lost disks]: super::membership#a-lost-disk
 //! [many groups]: super::many_groups
