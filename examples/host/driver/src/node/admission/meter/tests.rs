@@ -83,7 +83,7 @@ fn any_meter(rng: &mut fastrand::Rng) -> (Meter, Duration) {
         now += any_time(rng);
         meter.is_full = rng.bool();
         match rng.u8(..6) {
-            0 => meter.on_timeout(now.mul_f64(rng.f64()), now),
+            0 => meter.on_timeout(now.mul_f64(rng.f64()), Duration::ZERO, now),
             1..4 => meter.on_finished(rng.usize(1..10_000), starts.remove(rng.usize(..starts.len())), now),
             _ => {}
         }
@@ -158,7 +158,7 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
         assert!(!it.meter.admits(Ahead { writes: 2, ..ahead }, TIMEOUT, times, now));
         assert!(!it.meter.admits(ahead, ahead.work - JITTER, times, now));
         assert!(!it.meter.admits(ahead, TIMEOUT, times, now + times.usual + MAX_LAG + JITTER));
-        it.meter.on_timeout(TIMEOUT, now);
+        it.meter.on_timeout(TIMEOUT, Duration::ZERO, now);
         assert!(it.meter.admits(ahead, ahead.work, times, now), "an overload takes no share away");
         assert!(!it.meter.admits(ahead, ahead.work - JITTER, times, now));
     });
@@ -168,9 +168,9 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
 fn writes_are_shed_only_after_one_has_run_out_of_time() {
     let (mut meter, second) = (Meter::default(), Duration::from_secs(1));
     assert!(!meter.sheds(9 * second, second));
-    meter.on_timeout(2 * second, TIMEOUT);
+    meter.on_timeout(2 * second, Duration::ZERO, TIMEOUT);
     assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
-    meter.on_timeout(TIMEOUT, TIMEOUT);
+    meter.on_timeout(TIMEOUT, Duration::ZERO, TIMEOUT);
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
     meter.advance(true, times(Duration::ZERO), TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
@@ -179,7 +179,7 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
 /// Returns the seconds in which a full queue is probed. Each probe fails at once, unless `is_pool`.
 fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
     let (mut meter, second) = (Meter { is_full: true, ..Meter::default() }, Duration::from_secs(1));
-    meter.on_timeout(second, Duration::ZERO);
+    meter.on_timeout(second, Duration::ZERO, Duration::ZERO);
     let is_probed = |at: &u64| {
         let now = Duration::from_secs(*at);
         if !stall.contains(at) {
@@ -189,7 +189,7 @@ fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
         let is_probed = !meter.sheds(second / 2, second / 2);
         if !(is_pool && is_probed) {
             assert!(meter.sheds(second * 9 / 10, second / 10), "even a probe keeps a margin");
-            meter.on_timeout(second, now);
+            meter.on_timeout(second, Duration::ZERO, now);
         }
         is_probed
     };
@@ -208,7 +208,7 @@ fn an_overload_is_probed_soon_after_a_stall_and_ever_more_rarely_if_it_lasts() {
 fn a_stall_also_explains_an_overload_that_begins_after_it() {
     let (mut meter, second) = (Meter { is_full: true, ..Meter::default() }, Duration::from_secs(1));
     meter.advance(false, times(Duration::ZERO), 6 * second);
-    meter.on_timeout(TIMEOUT, 9 * second);
+    meter.on_timeout(TIMEOUT, Duration::ZERO, 9 * second);
     let sheds = [29, 30].map(|at| {
         meter.on_finished(1, meter.start(at * second), at * second);
         meter.advance(false, times(Duration::ZERO), at * second);

@@ -217,9 +217,12 @@ fn an_import_on_the_leader_does_not_shut_out_the_short_writes_of_a_follower() {
 
 #[test]
 fn a_pool_of_clients_is_not_refused_for_good_after_a_stall() {
-    let mut world = half_loaded(ms(3_000), Disturbance::DiskStall(Some(pool(150, ms(3_000)))), ms(2_200));
-    (world.costs.batch, world.interval) = (ms(0), ms(500));
-    let Bills { before, during, after, .. } = trial::run(&world);
-    let failed = [before, during, after].map(|it| it.refused + it.unknown > 0);
-    assert_eq!(failed, [false, true, false], "{during:?} {after:?}");
+    // With four groups, the node's meter sheds writes too.
+    for groups in [1, 4] {
+        let mut world = half_loaded(ms(5_000), Disturbance::DiskStall(Some(pool(240, ms(5_000)))), ms(3_500));
+        (world.groups, world.costs.batch, world.interval) = (groups, ms(0), ms(500));
+        let Bills { before, during, after, .. } = trial::run(&world);
+        let failed = [before, during, after].map(|it| it.refused + it.unknown > 0);
+        assert_eq!(failed, [false, true, false], "{groups} groups: {during:?} {after:?}");
+    }
 }

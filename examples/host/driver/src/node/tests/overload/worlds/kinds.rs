@@ -108,6 +108,7 @@ fn pool(world: &mut World, rng: &mut Rng) {
 /// The other clients keep the queue from running empty. The stall may be harmless.
 fn pool_beside_others(world: &mut World, rng: &mut Rng) {
     let shares = [between(rng, 0.2, 0.7), between(rng, 0.3, 1.4)];
+    world.groups = pick(rng, &[1, 1, 4, 8]);
     stalled_pool(world, rng, shares, false);
 }
 
