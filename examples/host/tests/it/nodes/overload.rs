@@ -50,7 +50,7 @@ async fn writes_beyond_the_limit_wait_in_the_queue() {
         async move { node.write_with("+1", WriteOptions::new().deadline(deadline())).await.map(drop) }
     };
     let writes = JoinSet::from_iter((0..50).map(|_| write()));
-    until("the queue", async || status(node).await.waiting_writes == 50).await;
+    until("the queue", async || metrics(node).await.contains("raft_writes_queued{group=\"0\"} 47")).await;
     assert!(status(node).await.last <= last + 3);
     gate.set_closed(false);
     assert!(writes.join_all().await.iter().all(Result::is_ok));
