@@ -229,6 +229,7 @@ fn a_reload_refuses_new_files_as_a_check_does_but_not_those_in_use() {
     fs::copy(for_etcd.path("ca"), &clients).unwrap();
     node.set_argument("--etcd-client-ca", &clients);
     node.start();
+    node.wait_log(&["server starting"]);
     // The expired certificate doesn't prevent a change of the clients' CA.
     fs::copy(Files::new().path("ca"), &clients).unwrap();
     let reload = |texts: &[&str]| {
