@@ -186,6 +186,8 @@ fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
             meter.on_finished(1, meter.start(now - second / 10), now);
         }
         meter.advance(false, times(Duration::ZERO), now);
+        // Another meter, whose probe hasn't begun, sheds a write early.
+        meter.on_timeout(second / 4, second * 3 / 4, now);
         let is_probed = !meter.sheds(second / 2, second / 2);
         if !(is_pool && is_probed) {
             assert!(meter.sheds(second * 9 / 10, second / 10), "even a probe keeps a margin");
