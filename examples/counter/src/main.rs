@@ -37,6 +37,8 @@ enum Input {
     Message(Message),
     /// A node has connected, and listens at this address.
     Peer(NodeId, SocketAddr),
+    /// The connection to a peer has broken.
+    Unreachable(NodeId),
     /// A line that was typed.
     Line(String),
 }
@@ -72,7 +74,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let own = nodes.remove(&id).ok_or("there is no address for this id")?;
     let is_new = network::IsNew::default();
     network::listen(own, &sender, is_new.clone())?;
-    let peers = Peers::new((id, own));
+    let peers = Peers::new((id, own), sender.clone());
     thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
             let _ = sender.send(Input::Line(line));
@@ -98,6 +100,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 Input::Message(message) => server.step(message)?,
                 Input::Peer(id, address) if !peers.knows(id) => peers.set_address(id, address),
                 Input::Peer(..) => {}
+                Input::Unreachable(id) => server.node.report_unreachable(id),
             }
         }
         if Instant::now() >= next_tick {

@@ -54,12 +54,13 @@ fn ask(address: &SocketAddr) -> io::Result<bool> {
 /// The queues to the peers, each with a thread.
 pub(crate) struct Peers {
     own: (NodeId, SocketAddr),
+    inputs: SyncSender<Input>,
     queues: RefCell<BTreeMap<NodeId, (SocketAddr, SyncSender<Message>)>>,
 }
 
 impl Peers {
-    pub(crate) fn new(own: (NodeId, SocketAddr)) -> Peers {
-        Peers { own, queues: RefCell::default() }
+    pub(crate) fn new(own: (NodeId, SocketAddr), inputs: SyncSender<Input>) -> Peers {
+        Peers { own, inputs, queues: RefCell::default() }
     }
 
     pub(crate) fn knows(&self, id: NodeId) -> bool {
@@ -70,7 +71,8 @@ impl Peers {
         let (own, mut queues) = (self.own, self.queues.borrow_mut());
         if queues.get(&id).is_none_or(|(known, _)| *known != address) {
             let (sender, queue) = mpsc::sync_channel(QUEUE);
-            thread::spawn(move || send(own, address, &queue));
+            let inputs = self.inputs.clone();
+            thread::spawn(move || send(own, address, &queue, &inputs));
             queues.insert(id, (address, sender));
         }
     }
@@ -122,7 +124,12 @@ fn connect(address: &SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-fn send((id, own): (NodeId, SocketAddr), address: SocketAddr, queue: &Receiver<Message>) {
+fn send(
+    (id, own): (NodeId, SocketAddr),
+    address: SocketAddr,
+    queue: &Receiver<Message>,
+    inputs: &SyncSender<Input>,
+) {
     let mut connection = None;
     for message in queue {
         let mut bytes = BytesMut::new();
@@ -135,5 +142,25 @@ fn send((id, own): (NodeId, SocketAddr), address: SocketAddr, queue: &Receiver<M
         bytes.put_u32(wire::encoded_len(&message) as u32);
         wire::encode_message(&message, &mut bytes);
         connection = connection.filter(|mut stream| stream.write_all(&bytes).is_ok());
+        if connection.is_none() && inputs.send(Input::Unreachable(message.to)).is_err() {
+            return;
+        }
     }
+}
+
+#[test]
+fn a_broken_connection_is_reported() {
+    let (listener, (sender, inputs)) = (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::sync_channel(1));
+    let (address, [from, to]) = (listener.local_addr().unwrap(), [1, 2].map(|id| NodeId::new(id).unwrap()));
+    let message = Message { from, to, term: raft_core::Term::new(1), body: raft_core::Body::TimeoutNow };
+    let peers = Peers::new((from, address), sender);
+    peers.set_address(to, address);
+    peers.enqueue(message.clone());
+    drop(listener.accept().unwrap());
+    // Only a later write notices the end.
+    let report = (0..1_000).find_map(|_| {
+        peers.enqueue(message.clone());
+        inputs.recv_timeout(TICK).ok()
+    });
+    assert!(matches!(report, Some(Input::Unreachable(peer)) if peer == to));
 }

@@ -58,10 +58,11 @@ async fn run() -> Result<Vec<Applied>, Box<dyn Error + Send + Sync>> {
         let (inbox, messages) = mpsc::channel(1024);
         tasks.spawn(transport::serve(cluster, listener, inbox));
         let peers = addresses.iter().filter(|(peer, _)| *peer != id);
-        let peers =
-            peers.map(|(peer, address)| (*peer, transport::connect(cluster, *address, &mut tasks))).collect();
+        let (broken, unreachable) = mpsc::channel(1024);
+        let mut connect = |address| transport::connect(cluster, address, broken.clone(), &mut tasks);
+        let peers = peers.map(|(peer, address)| (*peer, connect(*address))).collect();
         let node = Node::new(id, storage.clone(), peers)?;
-        tasks.spawn(node.run(messages, report.clone()));
+        tasks.spawn(node.run(messages, unreachable, report.clone()));
     }
 
     let mut applied = Vec::new();

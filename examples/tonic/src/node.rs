@@ -42,13 +42,14 @@ impl Node {
     pub(crate) async fn run(
         mut self,
         mut inbox: Receiver<Message>,
+        mut unreachable: Receiver<NodeId>,
         report: Sender<Applied>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reported = false;
         loop {
-            // 1. Inputs: time, messages, and the next command if this node leads.
+            // 1. Inputs: time, messages, broken connections, and the next command if this node leads.
             tokio::select! {
                 _ = ticks.tick() => self.raft.tick(),
                 Some(message) = inbox.recv() => match self.raft.step(message) {
@@ -56,6 +57,7 @@ impl Node {
                     Err(error) => eprintln!("node {} rejected a message: {error}", self.raft.id()),
                     Ok(()) => {}
                 },
+                Some(peer) = unreachable.recv() => self.raft.report_unreachable(peer),
             }
             self.work()?;
             // The leader has applied its whole log, so the next command can't be in the log yet.

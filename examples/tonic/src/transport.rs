@@ -6,7 +6,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_core::Message;
+use raft_core::{Message, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
@@ -104,10 +104,12 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-/// Starts a task that sends messages to a peer, and returns its queue.
+/// Starts a task that sends messages to a peer, and returns its queue. `broken` gets the peer's id whenever
+/// the connection fails.
 pub(crate) fn connect(
     cluster: u64,
     address: SocketAddr,
+    broken: Sender<NodeId>,
     tasks: &mut JoinSet<Result<(), Box<dyn Error + Send + Sync>>>,
 ) -> Sender<Message> {
     let (outbox, messages) = mpsc::channel(1024);
@@ -118,7 +120,7 @@ pub(crate) fn connect(
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .connect_lazy();
-        send(cluster, PeerClient::new(channel), messages).await;
+        send(cluster, PeerClient::new(channel), messages, broken).await;
         Ok(())
     });
     outbox
@@ -126,7 +128,12 @@ pub(crate) fn connect(
 
 /// Streams the messages. If the stream fails, the next message opens another one. Those in flight are lost,
 /// and Raft repeats what matters.
-async fn send(cluster: u64, mut client: PeerClient<Channel>, mut messages: Receiver<Message>) {
+async fn send(
+    cluster: u64,
+    mut client: PeerClient<Channel>,
+    mut messages: Receiver<Message>,
+    broken: Sender<NodeId>,
+) {
     while let Some(first) = messages.recv().await {
         let (peer, (stream, envelopes)) = (first.to, mpsc::channel(16));
         let messages = &mut messages;
@@ -147,6 +154,8 @@ async fn send(cluster: u64, mut client: PeerClient<Channel>, mut messages: Recei
         };
         if let Err(status) = tokio::try_join!(call, feed) {
             eprintln!("can't send messages to node {peer}: {}", describe(&status));
+            // Fails only if the node has stopped.
+            let _ = broken.send(peer).await;
         }
     }
 }
@@ -162,14 +171,14 @@ fn describe(status: &Status) -> String {
 /// The peer's responses never arrive, as on a link with an endless round trip.
 #[tokio::test]
 async fn no_message_waits_for_the_one_before() {
-    use raft_core::{Body, NodeId, Term};
+    use raft_core::{Body, Term};
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut server = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (relay, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
     let (inbox, mut messages) = mpsc::channel(1);
     tasks.spawn(serve(7, listener, inbox));
-    let outbox = connect(7, relay.local_addr().unwrap(), &mut tasks);
+    let outbox = connect(7, relay.local_addr().unwrap(), mpsc::channel(1).0, &mut tasks);
     tasks.spawn(async move {
         tokio::io::copy(&mut relay.accept().await?.0, &mut server).await?;
         Ok(())
@@ -184,7 +193,7 @@ async fn no_message_waits_for_the_one_before() {
 
 #[tokio::test]
 async fn an_attempt_to_connect_ends_long_before_the_system_gives_up() {
-    use raft_core::{Body, NodeId, Term};
+    use raft_core::{Body, Term};
     use tokio::time::timeout;
 
     // Once the queue of a listener is full, Linux drops further requests, as a partition would.
@@ -195,7 +204,8 @@ async fn an_attempt_to_connect_ends_long_before_the_system_gives_up() {
     while let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT / 5, tokio::net::TcpStream::connect(address)).await {
         queued.push(stream);
     }
-    let (outbox, [from, to]) = (connect(7, address, &mut tasks), [1, 2].map(|id| NodeId::new(id).unwrap()));
+    let (outbox, [from, to]) =
+        (connect(7, address, mpsc::channel(1).0, &mut tasks), [1, 2].map(|id| NodeId::new(id).unwrap()));
     // The first attempt takes fewer messages than these, and only the next one takes the rest.
     for _ in 0..20 {
         outbox.send(Message { from, to, term: Term::new(1), body: Body::TimeoutNow }).await.unwrap();
@@ -203,9 +213,21 @@ async fn an_attempt_to_connect_ends_long_before_the_system_gives_up() {
     assert!(timeout(Duration::from_secs(60), outbox.reserve_many(outbox.max_capacity())).await.is_ok());
 }
 
+#[tokio::test]
+async fn a_broken_connection_is_reported() {
+    use raft_core::{Body, Term};
+
+    let (listener, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    let ((broken, mut reports), [from, to]) = (mpsc::channel(1), [1, 2].map(|id| NodeId::new(id).unwrap()));
+    let outbox = connect(7, listener.local_addr().unwrap(), broken, &mut tasks);
+    outbox.send(Message { from, to, term: Term::new(1), body: Body::TimeoutNow }).await.unwrap();
+    drop(listener.accept().await.unwrap());
+    assert_eq!(tokio::time::timeout(Duration::from_secs(60), reports.recv()).await.unwrap(), Some(to));
+}
+
 #[cfg(test)]
 fn append_of(bytes: usize) -> Message {
-    use raft_core::{AppendEntries, Body, Entry, Index, LogPosition, NodeId, Payload, Term};
+    use raft_core::{AppendEntries, Body, Entry, Index, LogPosition, Payload, Term};
 
     let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
     let payload = Payload::Normal(vec![7; bytes].into());
@@ -222,7 +244,7 @@ async fn a_large_entry_arrives() {
     let (inbox, mut messages) = mpsc::channel(1);
     tasks.spawn(serve(7, listener, inbox));
     let message = append_of(10 << 20);
-    connect(7, address, &mut tasks).send(message.clone()).await.unwrap();
+    connect(7, address, mpsc::channel(1).0, &mut tasks).send(message.clone()).await.unwrap();
     let arrived = tokio::time::timeout(Duration::from_secs(60), messages.recv()).await.unwrap();
     assert_eq!(arrived, Some(message));
 }
@@ -237,7 +259,7 @@ async fn an_entry_crosses_a_slow_link() {
     let (relay, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
     let (inbox, mut messages) = mpsc::channel(1);
     tasks.spawn(serve(7, listener, inbox));
-    let outbox = connect(7, relay.local_addr().unwrap(), &mut tasks);
+    let outbox = connect(7, relay.local_addr().unwrap(), mpsc::channel(1).0, &mut tasks);
     outbox.send(append_of(600_000)).await.unwrap();
     let (mut from_client, mut to_client) = relay.accept().await.unwrap().0.into_split();
     let (mut from_server, mut to_server) = server.into_split();
@@ -263,7 +285,7 @@ async fn an_entry_crosses_a_slow_link() {
 async fn a_silent_connection_ends_soon_and_its_error_has_the_cause() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
-    let outbox = connect(7, address, &mut tasks);
+    let outbox = connect(7, address, mpsc::channel(1).0, &mut tasks);
     tasks.spawn(async move {
         loop {
             outbox.send(append_of(1)).await?;

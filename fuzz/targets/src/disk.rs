@@ -2,6 +2,7 @@
 
 #[path = "../../../examples/host/driver/examples/journal/glue.rs"]
 mod glue;
+#[allow(dead_code, reason = "the kit reports no broken connections")]
 #[path = "../../../examples/host/driver/examples/journal/server.rs"]
 mod server;
 

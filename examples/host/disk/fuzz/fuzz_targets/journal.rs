@@ -2,6 +2,7 @@
 
 #[path = "../../../driver/examples/journal/glue.rs"]
 mod glue;
+#[allow(dead_code, reason = "the kit reports no broken connections")]
 #[path = "../../../driver/examples/journal/server.rs"]
 mod server;
 

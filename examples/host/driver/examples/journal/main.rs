@@ -89,7 +89,11 @@ impl Cluster {
     fn deliver(&mut self, to: NodeId, input: Input) -> Result<Vec<u8>> {
         let (mut queue, mut result) = (VecDeque::from([(to, input)]), Ok(Vec::new()));
         while let Some((to, input)) = queue.pop_front() {
-            let server = self.0.get_mut(&to).ok_or("a message is for an unknown node")?;
+            let Some(server) = self.0.get_mut(&to) else {
+                let Input::Message(message) = input else { return Err("there is no such node".into()) };
+                queue.push_back((message.from, Input::Unreachable(to)));
+                continue;
+            };
             server.handle(input)?;
             server.work(|output| match output {
                 Output::Message(message) => queue.push_back((message.to, Input::Message(message))),

@@ -76,6 +76,20 @@ fn compact_is_refused_before_advance() -> Result<()> {
 }
 
 #[test]
+fn a_leader_learns_that_a_peer_is_unreachable() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(dir.path(), true)?;
+    let leader = cluster.leader()?;
+    cluster.deliver(leader, Input::Write(1, "a".into()))?;
+    let peer = NodeId::try_from(leader.get() % 3 + 1)?;
+    cluster.0.remove(&peer);
+    cluster.deliver(leader, Input::Write(2, "b".into()))?;
+    let progress = cluster.0[&leader].node.inspect().peer(peer).ok_or("the peer is unknown")?;
+    assert_eq!(progress.state, raft_core::PeerState::Probe);
+    Ok(())
+}
+
+#[test]
 fn requests_to_a_partitioned_leader_end() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Cluster::start(dir.path(), true)?;

@@ -38,6 +38,8 @@ pub(crate) struct Transport {
     connections: BTreeMap<Token, Connection>,
     last: Token,
     scratch: Vec<u8>,
+    /// The peers whose broken connections the next [`wait`](Transport::wait) reports.
+    broken: Vec<NodeId>,
 }
 
 impl Transport {
@@ -48,7 +50,10 @@ impl Transport {
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let waker = Waker::new(poll.registry(), WAKER)?;
         let (events, connections, scratch) = (Events::with_capacity(64), BTreeMap::new(), vec![0; 64 << 10]);
-        Ok((Transport { poll, events, listener, connections, last: WAKER, scratch }, waker))
+        Ok((
+            Transport { poll, events, listener, connections, last: WAKER, scratch, broken: Vec::new() },
+            waker,
+        ))
     }
 
     /// Sends a datagram to an address of the form `IP:PORT`, or drops it. The node repeats what matters.
@@ -66,6 +71,7 @@ impl Transport {
         connection.peer = Some(datagram.to());
         connection.lane = datagram.lane();
         if connection.flush().is_err() {
+            self.broken.extend(connection.peer_to_report());
             self.connections.remove(&token);
         }
     }
@@ -87,9 +93,7 @@ impl Transport {
             };
             let sender = connection.peer.filter(|_| is_incoming);
             if served.is_err() || event.is_read_closed() {
-                if connection.lane == Lane::Control {
-                    inputs.extend(sender.map(Input::Disconnected));
-                }
+                self.broken.extend(connection.peer_to_report());
                 self.connections.remove(&event.token());
             } else if is_incoming {
                 connection.active = now;
@@ -97,7 +101,11 @@ impl Transport {
                 lanes.for_each(|it| it.active = now);
             }
         }
-        self.connections.retain(|_, connection| now - connection.active < PATIENCE);
+        let is_silent = |connection: &Connection| now - connection.active >= PATIENCE;
+        let silent = self.connections.values().filter(|it| is_silent(it));
+        self.broken.extend(silent.filter_map(Connection::peer_to_report));
+        self.connections.retain(|_, connection| !is_silent(connection));
+        inputs.extend(self.broken.drain(..).map(Input::Disconnected));
         if self.events.iter().any(|event| event.token() == LISTENER) {
             while let Ok((stream, _)) = self.listener.accept() {
                 // The peer connects again.
@@ -125,6 +133,13 @@ impl Transport {
 }
 
 impl Connection {
+    /// Returns the peer if the node must learn that this connection has broken: it has brought the peer's
+    /// heartbeats, or may have lost entries for the peer.
+    fn peer_to_report(&self) -> Option<NodeId> {
+        let lane = if self.addr.is_none() { Lane::Control } else { Lane::Log };
+        self.peer.filter(|_| self.lane == lane)
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         while !self.buffer.is_empty() {
             match self.stream.write(&self.buffer) {
@@ -163,4 +178,19 @@ impl Connection {
             }
         }
     }
+}
+
+#[test]
+fn a_broken_connection_for_entries_is_reported() {
+    let [own, other] = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let ((mut transport, _), addr) = (Transport::new(own).unwrap(), other.local_addr().unwrap());
+    let token = transport.add(TcpStream::connect(addr).unwrap(), Some(addr.to_string())).unwrap();
+    let connection = transport.connections.get_mut(&token).unwrap();
+    (connection.peer, connection.lane) = (NodeId::new(2), Lane::Log);
+    drop(other.accept().unwrap());
+    let mut inputs = Vec::new();
+    while !transport.connections.is_empty() {
+        inputs.extend(transport.wait::<super::Counter>(PATIENCE).unwrap());
+    }
+    assert!(matches!(inputs[..], [Input::Disconnected(peer)] if peer.get() == 2));
 }
