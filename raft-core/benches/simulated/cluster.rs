@@ -7,8 +7,8 @@ use std::mem::{replace, take};
 use bytes::Bytes;
 use fastrand::Rng;
 
-use super::model::{FETCH, MICROSECOND, Model, SECOND, SYNC, TICK};
-use super::replica::{Packet, Replica, Write};
+use super::model::{FETCH, MICROSECOND, Model, SECOND, SYNC};
+use super::replica::{Packet, Replica, Seat, Write};
 use super::uplink::Uplink;
 
 /// The least time between two turns of a loop. Computing takes no other time.
@@ -61,6 +61,9 @@ pub(super) struct Cluster<R: Replica> {
     pub(super) mute: Option<usize>,
     /// The time until which the network holds all messages back.
     pub(super) held_until: u64,
+    /// If set, it holds back only the messages from this node, or only those to this node.
+    pub(super) held_from: Option<usize>,
+    pub(super) held_to: Option<usize>,
     /// The first word of each finished write, and the time of its end.
     pub(super) writes: Vec<(u64, u64)>,
     /// The start and the end of each finished read.
@@ -68,6 +71,8 @@ pub(super) struct Cluster<R: Replica> {
     /// The bytes that the links have taken.
     pub(super) sent_bytes: u64,
     pub(super) elections: u64,
+    /// For each committed entry, the times at which the first node and the latest so far have applied it.
+    pub(super) apply_times: Vec<(u64, u64)>,
     machines: Vec<Machine<R>>,
     events: Events<R::Message>,
     created: u64,
@@ -111,7 +116,10 @@ impl<R: Replica> Cluster<R> {
             mute: None,
             sent_bytes: 0,
             elections: 0,
+            apply_times: Vec::new(),
             held_until: 0,
+            held_from: None,
+            held_to: None,
             writes,
             reads,
             machines,
@@ -122,7 +130,7 @@ impl<R: Replica> Cluster<R> {
             log,
         };
         for node in 0..model.voters {
-            let first = cluster.rng.u64(..TICK);
+            let first = cluster.rng.u64(..model.timing.tick);
             cluster.plan(first, node, Event::Tick);
         }
         cluster
@@ -135,7 +143,7 @@ impl<R: Replica> Cluster<R> {
         cluster.run(SECOND);
         cluster.machines.iter_mut().for_each(|machine| machine.replica.restart(cluster.rng.u64(..)));
         cluster.time_write();
-        let pause = SECOND + cluster.rng.u64(..TICK);
+        let pause = SECOND + cluster.rng.u64(..model.timing.tick);
         cluster.run(pause);
         cluster.writes.clear();
         cluster
@@ -228,6 +236,21 @@ impl<R: Replica> Cluster<R> {
         self.wake(leader);
     }
 
+    /// Pauses or resumes the entries for a node, whichever other node leads.
+    pub(super) fn pause_entries(&mut self, peer: usize, is_paused: bool) {
+        for node in (0..self.model.voters).filter(|node| *node != peer) {
+            self.machines[node].replica.pause_entries(peer, is_paused);
+            self.wake(node);
+        }
+    }
+
+    /// Returns whether there is a leader, for which a node has this seat. Otherwise asks it for the change.
+    pub(super) fn seat(&mut self, node: usize, seat: Seat) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        self.wake(leader);
+        self.machines[leader].replica.seat(node, seat)
+    }
+
     /// Proposes a command whose first word is the present time.
     pub(super) fn write(&mut self) {
         let mut command = vec![0; self.model.command_bytes as usize];
@@ -289,7 +312,7 @@ impl<R: Replica> Cluster<R> {
         match event {
             Event::Tick => {
                 self.input(node, Input::Tick);
-                self.plan(self.now + TICK, node, Event::Tick);
+                self.plan(self.now + self.model.timing.tick, node, Event::Tick);
             }
             Event::Turn => self.turn(node),
             Event::Synced(count) => {
@@ -371,8 +394,10 @@ impl<R: Replica> Cluster<R> {
         for start in commands.iter().map(|command| word(command, 0)) {
             if machine.applied == self.log.len() {
                 self.log.push(start);
+                self.apply_times.push((self.now, self.now));
                 self.writes.extend(start.map(|start| (start, self.now)));
             }
+            self.apply_times[machine.applied].1 = self.now;
             assert_eq!(self.log[machine.applied], start, "the nodes apply different commands");
             machine.applied += 1;
         }
@@ -428,7 +453,10 @@ impl<R: Replica> Cluster<R> {
     /// Delays or loses a packet that has left its machine.
     fn carry(&mut self, from: usize, packet: Packet<R::Message>) {
         let Model { round_trip, jitter, reorders, lost_percent, .. } = self.model;
-        let drawn = self.now.max(self.held_until) + (round_trip - jitter) / 2 + self.rng.u64(..=jitter);
+        let is_held =
+            self.held_from.is_none_or(|it| it == from) && self.held_to.is_none_or(|it| it == packet.to);
+        let start = if is_held { self.now.max(self.held_until) } else { self.now };
+        let drawn = start + (round_trip - jitter) / 2 + self.rng.u64(..=jitter);
         let last = &mut self.machines[from].arrivals[packet.to];
         *last = if reorders { drawn } else { drawn.max(*last) };
         let arrival = *last;

@@ -33,9 +33,31 @@ pub(super) enum Log {
     Compacted,
 }
 
+/// The length of a tick, and the settings that count in ticks.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Timing {
+    pub(super) tick: u64,
+    pub(crate) election_ticks: u32,
+    pub(crate) heartbeat_ticks: u32,
+}
+
+pub(super) const DEFAULT_TIMING: Timing = Timing { tick: TICK, election_ticks: 10, heartbeat_ticks: 1 };
+
+impl Timing {
+    pub(super) fn timeout(self) -> u64 {
+        self.tick * u64::from(self.election_ticks)
+    }
+
+    /// Returns the time of so many thousandths of an election timeout.
+    pub(super) fn per_mille(self, count: u64) -> u64 {
+        self.timeout() / 1_000 * count
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Model {
     pub(crate) voters: usize,
+    pub(crate) timing: Timing,
     pub(super) round_trip: u64,
     /// The width of the range of one-way delays.
     pub(super) jitter: u64,
@@ -56,6 +78,7 @@ pub(crate) struct Model {
 
 pub(super) const CENTRE: Model = Model {
     voters: 3,
+    timing: DEFAULT_TIMING,
     round_trip: 500 * MICROSECOND,
     jitter: 50 * MICROSECOND,
     reorders: false,
@@ -72,6 +95,11 @@ pub(super) const ZONES: Model = Model { round_trip: 2 * MILLISECOND, jitter: 200
 pub(super) const REGIONS: Model = Model { round_trip: 70 * MILLISECOND, jitter: MILLISECOND, ..CENTRE };
 
 impl Model {
+    /// Returns the time that the leader's link needs to send so many bytes to each follower.
+    pub(super) fn time_to_send(self, bytes: u64) -> u64 {
+        bytes * self.byte * (self.voters as u64 - 1)
+    }
+
     /// Returns the time of so many one-way delays and syncs.
     pub(super) fn time_of(self, delays: u64, syncs: u64) -> u64 {
         delays * self.round_trip / 2 + syncs * SYNC

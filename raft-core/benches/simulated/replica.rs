@@ -31,10 +31,33 @@ pub(crate) struct Write<M> {
     pub(crate) packets: Vec<Packet<M>>,
 }
 
+/// Something that a world may need, and that not every library or release has.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Feature {
+    /// A cold or compacted [log](super::model::Log).
+    SlowStorage,
+    /// Followers hold appends that arrive early. Otherwise each small one that passes a large one causes copies.
+    EarlyAppends,
+    Pauses,
+    MembershipChanges,
+}
+
+/// The place of a node in the membership.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Seat {
+    Voter,
+    Learner,
+    Removed,
+}
+
 /// A node. Its number is one less than its id.
 pub(crate) trait Replica {
     type Message;
 
+    /// Returns whether the library has a feature. If not, the methods for that feature are never called.
+    fn has(_feature: Feature) -> bool {
+        false
+    }
     fn start(number: usize, model: &Model, seed: u64) -> Self;
     /// Starts again from the storage.
     fn restart(&mut self, seed: u64);
@@ -45,6 +68,11 @@ pub(crate) trait Replica {
     /// A node that knows no leader drops the read.
     fn read(&mut self, context: Bytes);
     fn transfer(&mut self, to: usize);
+    fn pause_entries(&mut self, _peer: usize, _is_paused: bool) {}
+    /// Returns whether a node has this seat. If not, proposes the change.
+    fn seat(&mut self, _node: usize, _seat: Seat) -> bool {
+        true
+    }
     fn report_unreachable(&mut self, peer: usize);
     fn leads(&self) -> bool;
     /// Returns the number of calls for entries and terms that the storage has had.

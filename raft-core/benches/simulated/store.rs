@@ -14,9 +14,8 @@ use super::model::Log;
 
 /// The number of fetched pages that stay in memory.
 const PAGES: usize = 16;
-/// The ticks for which applied entries are kept, and the longer time that a snapshot takes.
-const MARGIN_TICKS: usize = 10;
-pub(crate) const SNAPSHOT_TICKS: u32 = 20;
+/// The election timeouts that a snapshot takes. Applied entries are kept for only one.
+pub(crate) const SNAPSHOT_TIMEOUTS: u32 = 2;
 
 pub(super) struct Store {
     pub(super) memory: MemoryStorage,
@@ -58,13 +57,14 @@ pub(super) fn begin_snapshot(node: &mut RawNode<Store>) {
     let (index, members) = (node.applied_index(), node.inspect().conf_state());
     if let Some(term) = node.inspect().term_at(index) {
         let snapshot = Snapshot::new(LogPosition::new(term, index), members, Bytes::new());
-        node.storage_mut().snapshot.get_or_insert((snapshot, SNAPSHOT_TICKS));
+        let ticks = SNAPSHOT_TIMEOUTS * node.inspect().config().election_ticks;
+        node.storage_mut().snapshot.get_or_insert((snapshot, ticks));
     }
 }
 
 /// Continues the snapshot, and compacts the log as the guide advises for a durable state machine.
 pub(super) fn tick(node: &mut RawNode<Store>) {
-    let applied = node.applied_index();
+    let (applied, margin_ticks) = (node.applied_index(), node.inspect().config().election_ticks);
     let store = node.storage_mut();
     if store.log != Log::Compacted {
         return;
@@ -77,7 +77,7 @@ pub(super) fn tick(node: &mut RawNode<Store>) {
         }
     }
     store.applied.push_back(applied);
-    if store.applied.len() > MARGIN_TICKS
+    if store.applied.len() > margin_ticks as usize
         && let Some(synced) = store.applied.pop_front()
         && let Some(index) = node.inspect().compaction_index(synced, u64::MAX)
     {

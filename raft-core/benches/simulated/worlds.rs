@@ -2,11 +2,13 @@
 //!
 //! A seed [draws](draw) a world. A [trial] runs a library in it and takes the [measures]. The [judge] compares
 //! them with those before the disturbance, and with those of other libraries, where some [designs] have their
-//! price.
+//! price. The last [release] is compared more closely: in pairs, for each of the [kinds] of world.
 
 pub(crate) mod command;
 mod designs;
 pub(crate) mod draw;
 pub(crate) mod judge;
+mod kinds;
 mod measures;
+mod release;
 mod trial;

@@ -3,16 +3,13 @@
 use super::draw::{Disturbance, World};
 use super::judge::Excess;
 use super::measures::{Measure, Phase};
-use crate::simulated::model::{Log, MILLISECOND, SECOND, TICK};
-use crate::simulated::store::SNAPSHOT_TICKS;
-
-/// The election timeout of all libraries.
-const TIMEOUT: u64 = SECOND;
+use crate::simulated::model::{Log, MILLISECOND};
+use crate::simulated::store::SNAPSHOT_TIMEOUTS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Design {
-    /// A large append may be slow rather than lost, so the leader waits up to five ticks before it sends a
-    /// copy. Copies at once would jam a slow link. This never costs more than a crash.
+    /// A large append may be slow rather than lost, so the leader waits up to a timeout before it sends a
+    /// copy. Copies at once would jam a slow link.
     PatientWithLargeAppends,
     /// A leader without a quorum is replaced after one timeout, and not after up to two. So an outage of
     /// about that length costs an election, which others may be spared.
@@ -29,34 +26,34 @@ impl Design {
     pub(super) fn explaining(world: &World, excess: &Excess) -> Option<Design> {
         use Disturbance::{Broken, Crash, Dark, Deaf, Delay, Down, Loss, Mute, Reset};
         use Measure::{
-            BytesSent, CatchUpTime, Elections, FailedWrites, LongestPause, PausedTime, ReadP99, StorageReads,
-            UnknownWrites, WriteP99,
+            ApplyLag, BytesSent, CatchUpTime, Elections, FailedWrites, LongestPause, PausedTime, ReadP99,
+            StorageReads, UnknownWrites, WriteP99,
         };
 
         if excess.phase != Phase::During || matches!(excess.measure, BytesSent | StorageReads) {
             return None;
         }
         let loses = matches!(world.disturbance, Broken | Reset | Deaf | Mute | Dark | Loss);
-        let is_large = world.large_bytes.max(world.model.command_bytes) >= 256 << 10;
+        let (tick, timeout) = (world.model.timing.tick, world.model.timing.timeout());
         let waits = match excess.measure {
-            LongestPause | CatchUpTime | WriteP99 | ReadP99 => 1,
+            LongestPause | CatchUpTime | ApplyLag | WriteP99 | ReadP99 => 1,
             PausedTime => world.count,
             FailedWrites | UnknownWrites | BytesSent | StorageReads | Elections => 0,
         };
         let cuts_leader = world.disturbance == Delay
             || world.hits_leader && matches!(world.disturbance, Broken | Deaf | Mute | Dark | Down | Crash);
-        let is_short_wait = excess.own - excess.other <= waits * TIMEOUT / MILLISECOND;
-        let recurs = cuts_leader && world.count > 1 && world.length >= TIMEOUT * 8 / 10;
+        let is_short_wait = excess.own - excess.other <= waits * timeout / MILLISECOND;
+        let recurs = cuts_leader && world.count > 1 && world.length >= timeout * 8 / 10;
         let is_one_snapshot = world.model.log == Log::Compacted
             && excess.measure == CatchUpTime
-            && excess.own - excess.other <= u64::from(SNAPSHOT_TICKS + 1) * TICK / MILLISECOND;
-        if loses && is_large && is_short_wait {
+            && excess.own - excess.other <= (u64::from(SNAPSHOT_TIMEOUTS) * timeout + tick) / MILLISECOND;
+        if loses && world.has_large_appends() && is_short_wait {
             Some(Design::PatientWithLargeAppends)
         } else if recurs && (is_short_wait || is_one_snapshot) {
             Some(Design::SuspectedLeader)
         } else if cuts_leader && world.is_slow() {
             Some(Design::OrderedSuccession)
-        } else if cuts_leader && (TIMEOUT * 8 / 10..2 * TIMEOUT).contains(&world.length) {
+        } else if cuts_leader && (timeout * 8 / 10..2 * timeout).contains(&world.length) {
             // The writes that the old leader has taken meanwhile are lost with it.
             matches!(excess.measure, Elections | FailedWrites | UnknownWrites)
                 .then_some(Design::PromptFailover)

@@ -12,6 +12,8 @@ use crate::simulated::percentile::percentile;
 use crate::simulated::replica::Replica;
 
 const TRIALS: u64 = 9;
+/// The numbers of trials that a comparison tries in turn. Three dismiss most suspicions.
+const STEPS: [u64; 3] = [1, 3, TRIALS];
 /// The percentiles of the trials that count for the accused side, and for the other.
 const LUCKY: usize = 25;
 const UNLUCKY: usize = 75;
@@ -46,12 +48,14 @@ pub(crate) struct Trials<'a> {
 }
 
 impl<'a> Trials<'a> {
-    pub(super) fn new(run: impl Fn(u64) -> Costs + 'a) -> Trials<'a> {
-        Trials { run: Box::new(run), done: Vec::new() }
+    /// Returns `None` if `run` does, because the library can't run in the world.
+    pub(super) fn new(run: impl Fn(u64) -> Option<Costs> + 'a) -> Option<Trials<'a>> {
+        let done = vec![run(0)?];
+        Some(Trials { run: Box::new(move |number| run(number).unwrap()), done })
     }
 
     pub(crate) fn of<R: Replica>(world: World) -> Trials<'a> {
-        Trials::new(move |number| trial::run::<R>(world, number))
+        Trials { run: Box::new(move |number| trial::run::<R>(world, number)), done: Vec::new() }
     }
 
     pub(super) fn first(&mut self, count: u64) -> &[Costs] {
@@ -96,13 +100,19 @@ pub(crate) fn trace(world: &World, own: &mut Trials<'_>) -> Option<String> {
     Some(format!("a trace remains: {}", describe(&found)))
 }
 
+/// Returns whether a world ends clearly worse than with another library. So a trace that both sides have on
+/// some trials, or that is just above the limit on one side, doesn't pass for a new one.
+pub(super) fn ends_worse(world: &World, own: &mut Trials<'_>, other: &mut Trials<'_>) -> bool {
+    let phases = [(Phase::After, Phase::After)];
+    STEPS.into_iter().all(|count| !excesses(world, own.first(count), other.first(count), &phases).is_empty())
+}
+
 /// Returns the costs that are clearly higher than another library's. A library that fails clearly more
 /// writes has less work, so its other costs don't compare. One that pauses clearly longer writes to its
 /// storage in fewer batches, each of which is read back once.
 pub(super) fn regressions(world: &World, own: &mut Trials<'_>, other: &mut Trials<'_>) -> Vec<Excess> {
     let mut found = Vec::new();
-    // Three trials dismiss most suspicions.
-    for count in [1, 3, TRIALS] {
+    for count in STEPS {
         let (own, other) = (own.first(count), other.first(count));
         let phases = PHASES.map(|phase| (phase, phase));
         let gains = excesses(world, other, own, &phases);

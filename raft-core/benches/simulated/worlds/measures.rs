@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::draw::World;
-use crate::simulated::model::MILLISECOND;
+use crate::simulated::model::{MILLISECOND, TICK, Timing};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Phase {
@@ -28,6 +28,8 @@ pub(super) enum Measure {
     PausedTime,
     /// The time from the end of the disturbance until all running nodes have applied a later write.
     CatchUpTime,
+    /// The mean time from the first node that applies an entry to the last.
+    ApplyLag,
     WriteP99,
     ReadP99,
     /// The bytes sent for each follower and each hundred bytes committed.
@@ -36,12 +38,13 @@ pub(super) enum Measure {
     Elections,
 }
 
-pub(super) const MEASURES: [Measure; 10] = [
+pub(super) const MEASURES: [Measure; 11] = [
     Measure::FailedWrites,
     Measure::UnknownWrites,
     Measure::LongestPause,
     Measure::PausedTime,
     Measure::CatchUpTime,
+    Measure::ApplyLag,
     Measure::WriteP99,
     Measure::ReadP99,
     Measure::BytesSent,
@@ -53,16 +56,33 @@ impl Measure {
     /// Returns the amount that no user would notice, or that the moment of a tick decides.
     pub(super) fn slack(self, phase: Phase, world: &World) -> u64 {
         let occurrences = if phase == Phase::During { world.count } else { 1 };
-        let time = 150 * MILLISECOND + 2 * world.model.round_trip;
+        let Timing { tick, heartbeat_ticks, .. } = world.model.timing;
+        let heartbeat = (tick * u64::from(heartbeat_ticks)).max(TICK);
+        let time = heartbeat * 3 / 2 + 2 * world.model.round_trip;
         let gap = time + 2 * world.interval;
         match self {
             Measure::FailedWrites | Measure::UnknownWrites => occurrences * gap / world.interval,
-            Measure::LongestPause | Measure::CatchUpTime => gap / MILLISECOND,
+            Measure::LongestPause | Measure::CatchUpTime | Measure::ApplyLag => gap / MILLISECOND,
             Measure::PausedTime => 2 * occurrences * gap / MILLISECOND,
             Measure::WriteP99 | Measure::ReadP99 => time / MILLISECOND,
             Measure::BytesSent => 50,
             Measure::StorageReads => 100 * occurrences,
             Measure::Elections => u64::from(phase == Phase::During),
+        }
+    }
+
+    /// Returns the smallest difference that counts in a pair of trials.
+    pub(super) fn resolution(self) -> u64 {
+        match self {
+            Measure::FailedWrites | Measure::UnknownWrites => 2,
+            Measure::LongestPause
+            | Measure::PausedTime
+            | Measure::CatchUpTime
+            | Measure::ApplyLag
+            | Measure::WriteP99
+            | Measure::ReadP99 => 20,
+            Measure::BytesSent | Measure::StorageReads => 10,
+            Measure::Elections => 1,
         }
     }
 }

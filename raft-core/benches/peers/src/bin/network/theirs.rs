@@ -1,4 +1,4 @@
-//! The `raft` crate, with the timeouts and limits that raft-core has by default.
+//! The `raft` crate, with the model's timing, and the limits that raft-core has by default.
 
 use std::cell::Cell;
 
@@ -60,22 +60,24 @@ impl Storage for Paged {
 
 pub(crate) struct Theirs {
     node: RawNode<Paged>,
+    model: Model,
     seed: u64,
 }
 
-fn open(id: u64, applied: u64, storage: Paged, max_size_per_msg: u64, seed: u64) -> Theirs {
+fn open(id: u64, applied: u64, storage: Paged, model: Model, seed: u64) -> Theirs {
     let config = Config {
         applied,
-        election_tick: 10,
-        heartbeat_tick: 1,
+        election_tick: model.timing.election_ticks as usize,
+        heartbeat_tick: model.timing.heartbeat_ticks as usize,
         pre_vote: true,
         check_quorum: true,
-        max_size_per_msg,
+        max_size_per_msg: model.max_message_bytes,
         max_inflight_msgs: 256,
         ..Config::new(id)
     };
     Theirs {
         node: RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
+        model,
         seed,
     }
 }
@@ -88,12 +90,11 @@ impl Replica for Theirs {
     type Message = Message;
 
     fn start(number: usize, model: &Model, seed: u64) -> Self {
-        let Model { voters, max_message_bytes, .. } = *model;
         open(
             number as u64 + 1,
             0,
-            Paged(MemStorage::new_with_conf_state((1..=voters as u64, [])), Cell::new(0)),
-            max_message_bytes,
+            Paged(MemStorage::new_with_conf_state((1..=model.voters as u64, [])), Cell::new(0)),
+            *model,
             seed,
         )
     }
@@ -103,14 +104,15 @@ impl Replica for Theirs {
             self.node.raft.id,
             self.node.raft.raft_log.applied,
             Paged(self.node.store().0.clone(), self.node.store().1.clone()),
-            self.node.raft.max_msg_size,
+            self.model,
             seed,
         );
     }
 
     fn tick(&mut self) {
         // The crate draws a timeout in each term, but takes no seed.
-        let timeout = Rng::with_seed(self.seed ^ self.node.raft.term).u8(10..20);
+        let ticks = u8::try_from(self.model.timing.election_ticks).unwrap();
+        let timeout = Rng::with_seed(self.seed ^ self.node.raft.term).u8(ticks..2 * ticks);
         self.node.raft.set_randomized_election_timeout(timeout.into());
         self.node.tick();
     }

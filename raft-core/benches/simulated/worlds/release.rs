@@ -1,0 +1,50 @@
+//! Compares the core with its last release, in pairs of trials that share a world and their luck.
+//!
+//! Unchanged code gives equal pairs. So small losses count here, if a kind of world has clearly more of them
+//! than gains.
+
+use std::cmp::Ordering;
+
+use cases::pairs::Trade;
+
+use super::judge::Trials;
+use super::kinds::UNREPORTED_LOSS;
+use super::measures::{Costs, MEASURES, Measure, PHASES, Phase};
+
+/// The losses that the next release accepts, and that its changelog names. Empty this list at a release.
+pub(super) const TRADES: &[Trade] = &[Trade {
+    kinds: &[UNREPORTED_LOSS],
+    costs: &["During CatchUpTime", "During ApplyLag"],
+    reason: "a large append that is merely slow isn't sent again",
+}];
+
+/// Returns each cost in which today's core differs from the release. `Greater` means that it is worse. Two
+/// pairs of trials must agree, because a difference in only one is luck.
+pub(super) fn differences(own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(String, Ordering)> {
+    let mut found = unequal(&own.first(1)[0], &release.first(1)[0]);
+    if !found.is_empty() {
+        let again = unequal(&own.first(2)[1], &release.first(2)[1]);
+        found.retain(|it| again.contains(it));
+    }
+    found.into_iter().map(|(phase, measure, order)| (format!("{phase:?} {measure:?}"), order)).collect()
+}
+
+/// Returns the costs that are higher on one side, by a fifth plus the measure's resolution. The side that
+/// pauses longer has more entries in memory, so its reads of the storage don't compare.
+fn unequal(own: &Costs, other: &Costs) -> Vec<(Phase, Measure, Ordering)> {
+    let mut found = Vec::new();
+    for phase in PHASES {
+        let compare = |measure: Measure| {
+            let (own, other) = (own.get(phase, measure), other.get(phase, measure));
+            let (low, high) = (own.min(other), own.max(other));
+            (high >= low + low / 5 + measure.resolution()).then(|| own.cmp(&other))
+        };
+        for measure in MEASURES {
+            let Some(order) = compare(measure) else { continue };
+            if measure != Measure::StorageReads || compare(Measure::PausedTime) != Some(order.reverse()) {
+                found.push((phase, measure, order));
+            }
+        }
+    }
+    found
+}
