@@ -36,7 +36,8 @@ pub(crate) struct Write<M> {
 pub(crate) enum Feature {
     /// A cold or compacted [log](super::model::Log).
     SlowStorage,
-    /// Followers hold appends that arrive early. Otherwise each small one that passes a large one causes copies.
+    /// Followers hold appends that arrive early. Otherwise each small one that passes a large one causes
+    /// copies.
     EarlyAppends,
     Pauses,
     MembershipChanges,

@@ -24,8 +24,8 @@ pub enum Input<M: Machine> {
     /// A job has ended.
     Done(Done),
     /// The connection on which a peer's [control lane](super::Lane) arrives has closed, or the one that
-    /// carries the log lane to the peer. This is optional. With it, a killed leader is replaced and a lost large
-    /// entry is sent again within a few ticks, instead of after an election timeout.
+    /// carries the log lane to the peer. This is optional. With it, a killed leader is replaced and a lost
+    /// large entry is sent again within a few ticks, instead of after an election timeout.
     Disconnected(NodeId),
 }
 
