@@ -12,11 +12,7 @@ pub(super) fn of(world: &World) -> Vec<String> {
 
     let World { model, disturbance, bulk, .. } = *world;
     // A world that pays for a trade has no other kind. Otherwise the trade would have to excuse those too.
-    let drops_appends = match disturbance {
-        Deaf => !world.hits_leader,
-        Mute => world.hits_leader,
-        other => matches!(other, Dark | Loss),
-    };
+    let drops_appends = [Dark, Loss, if world.hits_leader { Mute } else { Deaf }].contains(&disturbance);
     if drops_appends && world.has_large_appends() {
         return vec![UNREPORTED_LOSS.to_owned()];
     }
