@@ -279,6 +279,43 @@ fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
     assert!(!sleep::accepts_sleep(&machines.all[1].groups[0], id_of(0), notice), "the notice is outdated");
 }
 
+/// Returns three machines whose one group sleeps, with the first as its leader.
+fn sleeping(seed: u64) -> Machines {
+    let mut machines = Machines::new(1, seed);
+    machines.offers_sleep = true;
+    machines.time_until(|it| it.all.iter().all(|it| it.replicas[0].is_asleep));
+    machines
+}
+
+fn assert_sleeps_again_in_the_first_term(machines: &mut Machines) {
+    machines.run(10 * SECOND);
+    for machine in &machines.all {
+        assert_eq!((machine.groups[0].leader(), machine.groups[0].term()), (Some(id_of(0)), term(1)));
+        assert!(machine.replicas[0].is_asleep);
+    }
+}
+
+#[test]
+fn a_member_that_campaigns_finds_its_leader_before_that_sleeps_again() {
+    for seed in 0..10 {
+        let mut machines = sleeping(seed);
+        machines.all[2].replicas[0].is_asleep = false;
+        assert_sleeps_again_in_the_first_term(&mut machines);
+    }
+}
+
+#[test]
+fn a_new_connection_between_sleeping_followers_causes_no_election() {
+    for seed in 0..10 {
+        let mut machines = sleeping(seed);
+        for (at, peer) in [(1, 2), (2, 1)] {
+            machines.all[at].links[peer].is_broken = true;
+        }
+        machines.connect(1, 2);
+        assert_sleeps_again_in_the_first_term(&mut machines);
+    }
+}
+
 /// The replicas start later than their machine, as those of groups that wait for a split do.
 #[test]
 fn sleeping_groups_repair_a_wiped_machine() {
