@@ -4,6 +4,7 @@ mod fetching;
 #[path = "../../../../examples/host/driver/examples/journal"]
 mod journal {
     pub(crate) mod glue;
+    #[allow(dead_code, reason = "the kit reports no broken connections")]
     mod server;
 }
 #[path = "../../src/pipeline.rs"]
