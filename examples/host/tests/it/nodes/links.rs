@@ -171,13 +171,20 @@ impl Proxied {
             progress.iter().any(|peer| peer.id == 3 && !peer.recently_active)
         })
         .await;
-        // Each of the others makes a single snapshot.
-        for _ in 0..SNAPSHOT_EVERY + 10 {
-            self.write().await;
-        }
-        for node in &self.nodes {
-            until("a snapshot", async || status(node).await.first > stored + 1).await;
-        }
+        // Each of the others makes a single snapshot, unless a new leader has kept its log all the same.
+        until("a compacted log", async || {
+            let before = status(&self.nodes[0]).await.applied;
+            for _ in 0..SNAPSHOT_EVERY + 10 {
+                self.write().await;
+            }
+            let mut is_compacted = true;
+            for node in &self.nodes {
+                until("a snapshot", async || status(node).await.snapshot > before).await;
+                is_compacted &= status(node).await.first > stored + 1;
+            }
+            is_compacted
+        })
+        .await;
         let proxy = self.proxies.last().unwrap();
         proxy.passed.store(0, Ordering::Relaxed);
         proxy.fault.send_replace(fault);
