@@ -21,7 +21,7 @@ pub(crate) struct SelfAck {
 /// The kinds of replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SelfReply {
-    /// The leader's log is durable up to this index.
+    /// The log is durable up to this index.
     Accepted(Index),
     Vote,
     PreVote,
@@ -38,7 +38,7 @@ impl SelfAck {
     }
 }
 
-/// The replies that wait for a write. `None` on a node that never campaigned, as on most nodes.
+/// The replies that wait for a write. `None` on a node that never had one, as on most nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelfAcks(Option<Box<Waiting>>);
 
@@ -59,7 +59,7 @@ impl Hash for SelfAcks {
 }
 
 impl SelfAcks {
-    /// Waitings a reply that depends on the next write.
+    /// Queues a reply that depends on the next write.
     #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, ack: SelfAck) {
         let Waiting { list, next } = &mut **self.0.get_or_insert_default();

@@ -13,6 +13,7 @@ use crate::progress::{LogReads, Progress, ProgressState};
 use crate::raft::common::{Common, NoSnapshot};
 use crate::raft::election::Ballot;
 use crate::raft::election::Vote;
+use crate::raft::forwarded::ReadWait;
 use crate::raft::{Raft, Role};
 use crate::storage::{Inconsistency, Storage};
 use crate::trace::Ids;
@@ -195,6 +196,14 @@ pub enum WhyReadWaits {
         /// The leader.
         leader: Option<NodeId>,
     },
+    /// The read is confirmed, but a follower may already have committed a write that is still in flight. The
+    /// read waits until this node has committed it too. That happens only if the leader has set
+    /// [`commit_on_followers`](crate::NodeBuilder::commit_on_followers).
+    WriteInFlight {
+        /// The index that must be committed. [`why_not_committed`](crate::Inspect::why_not_committed) says
+        /// what it waits for.
+        index: Index,
+    },
 }
 
 pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader> {
@@ -318,17 +327,20 @@ pub(crate) fn why_paused<S: Storage>(raft: &Raft<S>, peer: NodeId) -> Option<Why
 }
 
 pub(crate) fn why_read_waits<S: Storage>(raft: &Raft<S>, context: &[u8]) -> Option<WhyReadWaits> {
+    let in_flight =
+        |index| (index > raft.common.log.committed()).then_some(WhyReadWaits::WriteInFlight { index });
     match &raft.role {
         Role::Candidate(_) => None,
-        Role::Follower(follower) => {
-            follower.is_reading(context).then_some(WhyReadWaits::LeaderAsked { leader: follower.leader })
-        }
+        Role::Follower(follower) => match follower.wait_of(context)? {
+            ReadWait::Answer => Some(WhyReadWaits::LeaderAsked { leader: follower.leader }),
+            ReadWait::Commit(index) => in_flight(index),
+        },
         Role::Leader(leader) => {
             let me = raft.common.id();
             if leader.is_reading_early(context) {
                 return Some(WhyReadWaits::FirstCommitOfTerm { first_of_term: leader.term_start() });
             }
-            let round = leader.round_of(context)?;
+            let (round, index) = leader.wait_of(context)?;
             let has = |id: &NodeId| {
                 *id == me || leader.progress.get(*id).is_some_and(|peer| peer.acked_round() >= round)
             };
@@ -338,6 +350,9 @@ pub(crate) fn why_read_waits<S: Storage>(raft: &Raft<S>, context: &[u8]) -> Opti
                 return Some(WhyReadWaits::Round { answered, silent });
             }
             let is_full = |id: &NodeId| leader.progress.get(*id).is_some_and(Progress::answers_fully);
+            if let Some(why) = in_flight(index).filter(|_| voters.is_quorum(|id| has(&id) && is_full(&id))) {
+                return Some(why);
+            }
             let (answered, catching_up) = answered.into_iter().partition(is_full);
             Some(WhyReadWaits::VotersCatchingUp { answered, catching_up, silent })
         }
@@ -474,6 +489,12 @@ impl fmt::Display for WhyReadWaits {
             }
             WhyReadWaits::LeaderAsked { leader: None } => {
                 f.write_str("the leader hasn't answered yet, and is no longer known")
+            }
+            WhyReadWaits::WriteInFlight { index } => {
+                write!(
+                    f,
+                    "a follower may have committed the write at index {index}, and this node hasn't yet"
+                )
             }
         }
     }
