@@ -100,7 +100,8 @@ invariants! {
 
     // Commits and the leader's view of its peers
     QuorumDurability, "Quorum Durability": "a committed entry is durable on a quorum";
-    LeadersCommit, "Leaders Commit": "a node's commit index never exceeds what a leader has committed";
+    LeadersCommit, "Leaders Commit":
+        "a node's commit index never exceeds what a leader has committed, or has precommitted to a follower";
     QuorumMatch, "Quorum Match": "a leader's commit index is covered by the match indexes of a quorum";
     /// A leader of an earlier term may be mistaken.
     MatchAccuracy, "Match Accuracy":

@@ -12,6 +12,7 @@ mod leases;
 mod logs;
 mod losses;
 mod outcomes;
+mod precommits;
 mod proof;
 mod votes;
 
@@ -127,6 +128,7 @@ pub struct Oracle {
     proof: Option<proof::Proof>,
     outcomes: outcomes::Outcomes,
     flow: flow::Flow,
+    precommits: precommits::Precommits,
     logs: Vec<LogModel>,
     seen: Vec<Seen>,
     before_step: Option<elections::BeforeStep>,
@@ -152,6 +154,7 @@ impl Oracle {
             proof: Some(proof::Proof::new(nodes, (LogPosition::new(base.1.term, base.0), members))),
             outcomes: outcomes::Outcomes::default(),
             flow: flow::Flow::new(nodes),
+            precommits: precommits::Precommits::new(nodes),
             logs: vec![LogModel::default(); nodes],
             seen: vec![Seen::default(); nodes],
             before_step: None,
@@ -297,6 +300,7 @@ impl Oracle {
             proof.on_arrival(message);
         }
         self.flow.on_arrival(cx.at, raw.term(), message);
+        self.precommits.on_arrival(cx, message);
         if summary.kind == Kind::TransferLeader {
             self.on_transfer_asked(cx.at);
         }
@@ -376,6 +380,12 @@ impl Oracle {
         if now.hard.commit > self.history.last_committed() {
             cx.coverage.hit_if(matches!(cause, Cause::Message(Kind::VoteReply)), Mark::CommitLearned);
             leases::check_others(cx, "commits", true)?;
+            let entry = LogPosition::new(now.hard.term, now.hard.commit);
+            if raw.role() == RoleKind::Follower && self.logs[cx.at].term(entry.index) == Some(entry.term) {
+                self.precommits.check_first(cx, entry, self.configurations.at(entry.index))?;
+            } else {
+                commits::check_count(cx, raw, &self.logs[cx.at])?;
+            }
             commits::on_new(cx, raw, before.hard.commit, &mut self.history, &self.logs)?;
         } else if now.hard.commit > before.hard.commit && cause == Cause::Message(Kind::VoteReply) {
             cx.hit(Mark::CommitLearned);
@@ -383,12 +393,17 @@ impl Oracle {
         self.prove(|proof| proof.on_call(raw.id(), memory_of(raw)))
     }
 
-    /// Checks a `Ready` (`LeaderAppendOnly`, `LogMatching`, `ContiguousLog`).
+    /// Checks a `Ready` (`LeaderAppendOnly`, `LogMatching`, `ContiguousLog`, `Linearizability`).
     ///
     /// # Errors
     /// Returns the first violation.
     pub fn on_ready<P: Parts>(&mut self, cx: &Context<P>, ready: &Ready) -> Check {
         losses::check_ready(cx, ready)?;
+        if let Some(read) = ready.read_states.iter().find(|read| read.index > self.history.last_committed()) {
+            let what =
+                format!("node {} confirms a read at the uncommitted index {}", cx.node().id, read.index);
+            return broken(Invariant::Linearizability, what);
+        }
         if ready.snapshot.is_none() && ready.entries.is_empty() {
             return Ok(());
         }
@@ -485,6 +500,7 @@ impl Oracle {
     /// Returns the first violation.
     pub fn on_durable<P: Parts>(&mut self, cx: &Context<P>, entries: bool) -> Check {
         self.votes.on_durable(cx)?;
+        self.precommits.on_durable(cx);
         self.prove(|proof| proof.on_durable(cx.node().id, stored_by(cx.node())))?;
         match self.elections.last_leader() {
             Some(leader) if entries && leader != cx.at => {

@@ -72,8 +72,12 @@ fn maybe_node(dice: &mut Dice) -> Option<NodeId> {
 /// Returns arbitrary bytes, or a number such as the core uses for its own contexts.
 pub(super) fn context(dice: &mut Dice) -> Bytes {
     if dice.one_in(8) {
+        let kind = dice.below(0x60);
+        if kind < 0x10 {
+            return [*b"\xffRAFTPRE", kind.to_be_bytes()].concat().into();
+        }
         // A note of any kind, with a further route.
-        let mark = u64::from_be_bytes(*b"RAFTNOT\0") | dice.below(0x60);
+        let mark = u64::from_be_bytes(*b"RAFTNOT\0") | kind;
         let words = [0, mark].into_iter().chain([(); 5].map(|()| dice.below(6)));
         return words.flat_map(u64::to_be_bytes).collect();
     }

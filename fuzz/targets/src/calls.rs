@@ -31,9 +31,9 @@ pub fn any_calls(data: &[u8]) {
     let config = any_config(&mut dice);
     let mut builder = RawNode::builder(config);
     // The length decides, so that the bytes of the corpus keep their meaning when a setting is added.
-    let [a, b, c, d] = [3, 5, 7, 11].map(|n| data.len().is_multiple_of(n));
+    let [a, b, c, d, e] = [3, 5, 7, 11, 2].map(|n| data.len().is_multiple_of(n));
     builder = builder.vouch_for_storage(a).vouch_for_peers(b).sync_changes(!d).ignore_gray_failures(b);
-    builder = builder.verify_storage(d).skip_commit_replies(a);
+    builder = builder.verify_storage(d).skip_commit_replies(a).commit_on_followers(e);
     if c {
         builder = builder.commit_groups((1..=3).filter_map(NodeId::new).zip([1, 1, 2]));
     }

@@ -21,7 +21,8 @@ pub fn lying_storage(data: &[u8]) {
     let dice = Rc::new(RefCell::new(Dice::new(data)));
     let disk = any_disk(&mut dice.borrow_mut());
     let config = any_config(&mut dice.borrow_mut());
-    let Ok(raw) = RawNode::builder(config).start(LyingStorage { disk, dice: Rc::clone(&dice) }) else {
+    let builder = RawNode::builder(config).commit_on_followers(data.len().is_multiple_of(2));
+    let Ok(raw) = builder.start(LyingStorage { disk, dice: Rc::clone(&dice) }) else {
         return;
     };
     let mut node = Watched::new(raw, Default::default());

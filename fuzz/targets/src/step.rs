@@ -15,7 +15,7 @@ use super::watched::Watched;
 /// Sends arbitrary messages to a node in any role, with other calls in between.
 pub fn step_any(data: &[u8]) {
     let mut dice = Dice::new(data);
-    let mut node = Watched::new(honest_node(&mut dice), VecDeque::new());
+    let mut node = Watched::new(honest_node(&mut dice, data.len().is_multiple_of(2)), VecDeque::new());
     while !dice.is_spent() {
         let (near, id) = (Near::of(node.node()), node.node().id());
         if dice.one_in(3) {
@@ -28,13 +28,14 @@ pub fn step_any(data: &[u8]) {
 }
 
 /// Returns one of three voters, after some elections and entries.
-fn honest_node(dice: &mut Dice) -> RawNode<MemoryStorage> {
+fn honest_node(dice: &mut Dice, commit_on_followers: bool) -> RawNode<MemoryStorage> {
     let id = |n| NodeId::new(n).expect("it isn't zero");
     let mut config = Config::new(id(1), dice.number());
     config.pre_vote = dice.one_in(2);
     config.async_writes = dice.one_in(2);
     let storage = MemoryStorage::new_cluster([1, 2, 3].map(id));
-    let mut node = RawNode::builder(config).start(storage).expect("the settings are valid");
+    let builder = RawNode::builder(config).commit_on_followers(commit_on_followers);
+    let mut node = builder.start(storage).expect("the settings are valid");
     node.vouch_for_storage();
     for _ in 0..dice.below(6) {
         match dice.below(4) {

@@ -21,6 +21,7 @@ pub(crate) fn chosen<R: Replica>() -> impl Iterator<Item = Case> {
     const LOSSY: Model = Model { lost_percent: 1, ..REGIONS };
     const REORDERED: Model = Model { reorders: true, ..REGIONS };
     const LARGE: Model = Model { command_bytes: 64 << 10, ..ZONES };
+    const PRECOMMITS: Model = Model { precommits: true, ..REGIONS };
     let case = |name, run| Case { name, run };
     let all = [
         case("write, centre, median", || writes::<R>(CENTRE, 5_000, 50)),
@@ -33,9 +34,17 @@ pub(crate) fn chosen<R: Replica>() -> impl Iterator<Item = Case> {
         case("write, regions, 1 % loss, p99", || writes::<R>(LOSSY, 5_000, 99)),
         case("write, regions, 1 % loss, 50,000/s, p99", || writes::<R>(LOSSY, 50_000, 99)),
         case("write, regions, after a broken connection, median", || reconnection::<R>(REGIONS)),
+        case("write on a follower, regions, median", || writes_on_follower::<R>(REGIONS, 50)),
+        case("write on a follower, regions, commit_on_followers, median", || {
+            writes_on_follower::<R>(PRECOMMITS, 50)
+        }),
+        case("write on a follower, regions, commit_on_followers, p99", || {
+            writes_on_follower::<R>(PRECOMMITS, 99)
+        }),
         case("read on the leader, centre, median", || reads::<R>(CENTRE, false)),
         case("read on a follower, centre, median", || reads::<R>(CENTRE, true)),
         case("read on a follower, regions, median", || reads::<R>(REGIONS, true)),
+        case("read on a follower, regions, commit_on_followers, median", || reads::<R>(PRECOMMITS, true)),
         case("failover, centre, median", || failover::<R>(CENTRE, 50)),
         case("failover, centre, p99", || failover::<R>(CENTRE, 99)),
         case("failover, regions, median", || failover::<R>(REGIONS, 50)),
@@ -82,9 +91,19 @@ fn offer<R: Replica>(cluster: &mut Cluster<R>, rate: u64, count: u64, request: i
     }
 }
 
-/// A write needs a round trip and a sync.
 fn writes<R: Replica>(model: Model, rate: u64, percent: usize) -> Times {
-    let (mut cluster, count) = (Cluster::<R>::running(model, 1), (10 * rate).min(500_000));
+    time_writes(Cluster::<R>::running(model, 1), rate, percent)
+}
+
+fn writes_on_follower<R: Replica>(model: Model, percent: usize) -> Times {
+    let mut cluster = Cluster::<R>::running(model, 1);
+    cluster.contact = Some(cluster.follower());
+    time_writes(cluster, 5_000, percent)
+}
+
+/// A write needs a round trip and a sync, on any node.
+fn time_writes<R: Replica>(mut cluster: Cluster<R>, rate: u64, percent: usize) -> Times {
+    let (model, count) = (cluster.model, (10 * rate).min(500_000));
     offer(&mut cluster, rate, count, Cluster::write);
     cluster.time_write();
     assert!(cluster.writes.len() as u64 > count, "writes were lost");

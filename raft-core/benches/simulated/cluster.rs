@@ -64,6 +64,8 @@ pub(super) struct Cluster<R: Replica> {
     /// If set, it holds back only the messages from this node, or only those to this node.
     pub(super) held_from: Option<usize>,
     pub(super) held_to: Option<usize>,
+    /// The node that takes the writes, and answers when it has applied them. By default the leader takes them.
+    pub(super) contact: Option<usize>,
     /// The first word of each finished write, and the time of its end.
     pub(super) writes: Vec<(u64, u64)>,
     /// The start and the end of each finished read.
@@ -120,6 +122,7 @@ impl<R: Replica> Cluster<R> {
             held_until: 0,
             held_from: None,
             held_to: None,
+            contact: None,
             writes,
             reads,
             machines,
@@ -261,7 +264,7 @@ impl<R: Replica> Cluster<R> {
     /// Proposes a command as it is.
     pub(super) fn load(&mut self, command: Bytes) {
         self.waiting.push(command);
-        self.leader().into_iter().for_each(|leader| self.wake(leader));
+        self.contact.or(self.leader()).into_iter().for_each(|node| self.wake(node));
     }
 
     pub(super) fn read(&mut self, node: usize) {
@@ -366,7 +369,8 @@ impl<R: Replica> Cluster<R> {
                 Input::Read(context) => replica.read(context),
             }
         }
-        if !self.waiting.is_empty() && replica.leads() && replica.propose(self.waiting.clone()) {
+        let takes_writes = self.contact.map_or(replica.leads(), |contact| contact == node);
+        if !self.waiting.is_empty() && takes_writes && replica.propose(self.waiting.clone()) {
             self.waiting.clear();
         }
         while !self.is_blocked(node)
@@ -392,9 +396,12 @@ impl<R: Replica> Cluster<R> {
     fn apply(&mut self, node: usize, commands: &[Bytes], reads: Vec<(u64, Bytes)>) {
         let machine = &mut self.machines[node];
         for start in commands.iter().map(|command| word(command, 0)) {
-            if machine.applied == self.log.len() {
+            let is_new = machine.applied == self.log.len();
+            if is_new {
                 self.log.push(start);
                 self.apply_times.push((self.now, self.now));
+            }
+            if self.contact.map_or(is_new, |contact| contact == node) {
                 self.writes.extend(start.map(|start| (start, self.now)));
             }
             self.apply_times[machine.applied].1 = self.now;

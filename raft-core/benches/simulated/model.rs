@@ -74,6 +74,8 @@ pub(crate) struct Model {
     pub(super) byte: u64,
     pub(super) streams: Streams,
     pub(super) log: Log,
+    /// Whether raft-core's nodes set `commit_on_followers`.
+    pub(super) precommits: bool,
 }
 
 pub(super) const CENTRE: Model = Model {
@@ -90,6 +92,7 @@ pub(super) const CENTRE: Model = Model {
     byte: BYTE,
     streams: Streams::One,
     log: Log::InMemory,
+    precommits: false,
 };
 pub(super) const ZONES: Model = Model { round_trip: 2 * MILLISECOND, jitter: 200 * MICROSECOND, ..CENTRE };
 pub(super) const REGIONS: Model = Model { round_trip: 70 * MILLISECOND, jitter: MILLISECOND, ..CENTRE };

@@ -64,6 +64,7 @@ mod pairs;
 mod paused_peers;
 mod pending;
 mod pipeline;
+mod precommits;
 mod proof_conditions;
 mod proposals;
 mod reads;

@@ -29,6 +29,8 @@ pub(super) struct History {
     votes: BTreeMap<(Term, NodeId), NodeId>,
     /// The votes that were on wiped disks: the term, the voter and the candidate, which may still count them.
     forgotten: BTreeSet<(Term, NodeId, NodeId)>,
+    /// The last entries of wiped disks, on which a precommit may still count: the node, the term and the index.
+    lost: BTreeSet<(NodeId, Term, usize)>,
     /// The committed entries, each with the term in which it was committed (`LeaderCompleteness`).
     committed: Vec<(Cell, Term)>,
 }
@@ -158,12 +160,40 @@ impl History {
                 let news = &view.log[self.committed.len()..index];
                 self.committed.extend(news.iter().map(|cell| (*cell, *term)));
             }
-            Event::Forgets => {
+            Event::Completes { index, term, members } => {
+                self.complete(view, all, (*term, *index), members)?
+            }
+            Event::Forgets { last } => {
+                self.lost.extend(last.map(|(term, index)| (id, term, index)));
                 let lost = self.votes.iter().filter(|((_, voter), _)| *voter == id);
                 self.forgotten.extend(lost.map(|((term, voter), candidate)| (*term, *voter, *candidate)));
                 self.votes.retain(|(_, voter), _| *voter != id);
             }
         }
+        Ok(())
+    }
+
+    /// Records and checks the commit of a follower, if it is the first to commit that entry.
+    fn complete(
+        &mut self,
+        view: &View,
+        all: &[&View],
+        (term, index): (Term, usize),
+        members: &Members,
+    ) -> Check {
+        let Some(news @ [.., last]) = view.log.get(self.committed.len()..index) else { return Ok(()) };
+        let stores = |peer: &View| peer.durable.get(index - 1) == Some(last);
+        let has_lost = |peer: &View| {
+            let mut logs = self.lost.range((peer.id, term, index)..=(peer.id, term, usize::MAX));
+            peer.has_forgotten() && logs.next().is_some()
+        };
+        if !stores(view) || !members.is_quorum(set_of(all, |peer| stores(peer) || has_lost(peer))) {
+            return broken(
+                Invariant::QuorumDurability,
+                format!("follower {} commits {index}, which isn't durable on a quorum with it", view.id),
+            );
+        }
+        self.committed.extend(news.iter().map(|cell| (*cell, term)));
         Ok(())
     }
 

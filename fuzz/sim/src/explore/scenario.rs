@@ -44,6 +44,8 @@ pub struct Scenario {
     pub behind: bool,
     /// How many of the messages that were sent before the search may arrive once more.
     pub echoes: u8,
+    /// All nodes set [`commit_on_followers`](raft_core::NodeBuilder::commit_on_followers).
+    pub commit_on_followers: bool,
 }
 
 /// Everything that determines a search.
@@ -61,6 +63,7 @@ pub(super) struct Setup {
     pub(super) late: bool,
     pub(super) behind: bool,
     pub(super) echoes: u8,
+    pub(super) commit_on_followers: bool,
     /// The configurations that the cluster passes through, each with the change that the operator proposes
     /// in it.
     stages: Vec<(Members, Option<ConfChangeV2>)>,
@@ -111,6 +114,7 @@ impl Setup {
             late: scenario.late,
             behind: scenario.behind,
             echoes: scenario.echoes,
+            commit_on_followers: scenario.commit_on_followers,
             stages: vec![(founders, None)],
             past: 0,
             has_past: !scenario.past.is_empty(),

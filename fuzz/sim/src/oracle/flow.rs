@@ -80,7 +80,7 @@ impl Flow {
         *unanswered = 0;
         let is_reply = match &message.body {
             // Longer contexts are notes.
-            Body::HeartbeatReply(reply) => reply.context.len() <= 16,
+            Body::HeartbeatReply(reply) => reply.context.len() < 48,
             body => matches!(body, Body::AppendEntriesReply(_)),
         };
         sender.replying = (is_reply && message.term == term).then_some(from);

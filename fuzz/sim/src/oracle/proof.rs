@@ -17,7 +17,7 @@ macro_rules! require {
     };
 }
 
-mod contexts;
+pub(super) mod contexts;
 mod disks;
 mod messages;
 mod promises;
@@ -67,6 +67,8 @@ struct Leader {
     /// The number of earlier elections.
     rank: usize,
     commit: Index,
+    /// The highest index that it has precommitted.
+    precommitted: Index,
     /// The last round of heartbeats that it has sent.
     round: u64,
     /// The voters of the first leader of a later term, and this leader's round at that election.

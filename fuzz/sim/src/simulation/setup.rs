@@ -99,8 +99,9 @@ impl Plan {
 
 /// Draws the cluster and the plan.
 pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> Check<(World<P>, Plan)> {
-    // This takes no number from the generator, so that saved schedules stay valid.
+    // These take no number from the generator, so that saved schedules stay valid.
     let habit = if P::Storage::NONE { crate::hash::mix(rng.get_seed(), 1) % 32 } else { u64::MAX };
+    let has_precommits = crate::hash::mix(rng.get_seed(), 2).is_multiple_of(2);
     let changes = options.changes.unwrap_or_else(|| rng.bool());
     let shared = any_config(rng, changes);
     let wanted_voters = (changes && rng.bool()).then(|| [3, 4, 5, 5][rng.index(0..4)]);
@@ -143,7 +144,8 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         apply: [1_000, 50_000, 500_000][rng.index(0..3)],
     };
     let voters = options.nodes.or_else(|| (is_quiet && rng.bool()).then_some(3));
-    let world = any_world(rng, voters, changes, &shared, parts)?;
+    let mut world = any_world(rng, voters, changes, &shared, parts)?;
+    world.nodes.iter_mut().for_each(|node| node.prefers_precommits = has_precommits);
     Ok((world, plan))
 }
 

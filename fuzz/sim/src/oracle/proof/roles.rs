@@ -42,6 +42,14 @@ impl Proof {
             self.leaders.entry(term).and_modify(|leader| leader.commit = commit);
         }
         require!("NODES APPLY THE HISTORY", QuorumDurability, is_committed, "{}", what());
+        let is_of_term = self.terms.in_log_of(log.term, commit).is_some_and(|entry| entry.term == term);
+        let leader = self.leaders.get(&term).filter(|_| is_of_term);
+        require!(
+            "completed",
+            LeadersCommit,
+            leader.is_none_or(|leader| commit <= leader.commit.max(leader.precommitted)),
+            "node {id} commits {commit} in term {term}, which its leader has neither committed nor precommitted"
+        );
         require!(
             "one change in memory",
             SingleChange,
@@ -111,7 +119,8 @@ impl Proof {
         }
         let heir = self.leaders.range(term..).map(|(_, later)| later).min_by_key(|later| later.rank);
         let (heir, rank) = (heir.map(|heir| (heir.voters, 0)), self.leaders.len());
-        self.leaders.insert(term, Leader { id, voters, rank, commit: Index::ZERO, round: 0, heir });
+        let (commit, precommitted) = (Index::ZERO, Index::ZERO);
+        self.leaders.insert(term, Leader { id, voters, rank, commit, precommitted, round: 0, heir });
         self.terms.begin(term, log);
         Ok(())
     }

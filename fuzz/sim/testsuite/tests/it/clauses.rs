@@ -13,6 +13,7 @@ use raft_core::{
 };
 use raft_sim::violation::Check;
 
+use crate::oracle::proof::Memory;
 use forge::{Forge, at, id, words};
 
 /// A clause, and steps that break it in the cluster of [`Forge::new`] with three voters. Some clauses follow
@@ -44,6 +45,7 @@ const DISKS: &[Case] = &[
 const ROLES: &[Case] = &[
     ("NODES APPLY THE HISTORY", |f| f.copy(4, 1, at(1, 2)).and(f.run(4, Follower, 2))),
     ("LEADERS APPLY THE HISTORY", |f| f.run(1, Leader, 2)),
+    ("completed", |f| f.copy(2, 1, at(1, 2)).and(f.run(2, Follower, 2))),
     ("begun", |f| f.campaign(3, 1)),
     ("live", |f| f.wipe(2).and(f.campaign(2, 2))),
     ("one campaign", |f| f.wipe(1).and(f.campaign(1, 1))),
@@ -111,6 +113,9 @@ const MESSAGES: &[Case] = &[
     ("Accepted", |f| f.wipe(2).and(f.copy(2, 1, at(1, 2))).and(f.send(2, 1, accepted(2)))),
     ("Heartbeat", |f| f.send(1, 4, heartbeat(1, at(0, 0), Bytes::new()))),
     ("counted is held", |f| f.send(1, 2, heartbeat(1, at(1, 2), Bytes::new()))),
+    ("precommitted", |f| f.send(1, 2, precommit(3))),
+    ("Precommit", |f| f.change(3, AddVoter, 4).and(f.copy(1, 1, at(1, 3))).and(f.send(1, 2, precommit(3)))),
+    ("backers", |f| f.send(1, 4, precommit(2))),
     ("HeartbeatReply", |f| f.send(2, 1, reply(words(&[1])))),
     ("the heir's voters refuse", |f| {
         f.elect(2, 2, 3).and(f.send(1, 3, heartbeat(1, at(1, 1), words(&[1]))))?;
@@ -124,6 +129,11 @@ const MESSAGES: &[Case] = &[
     ("read index", |f| {
         let reply = raft_core::ReadIndexReply { id: 7, context: words(&[!7, 1]), index: Index::new(3) };
         f.append(1).and(f.send(1, 2, Body::ReadIndexReply(reply)))
+    }),
+    ("read index", |f| {
+        let context = [&words(&[!7, 1])[..], &[3]].concat().into();
+        let reply = raft_core::ReadIndexReply { id: 7, context, index: Index::new(2) };
+        f.send(1, 2, Body::ReadIndexReply(reply))
     }),
     ("seed", |f| f.ask(false).and(f.ask(false))),
     ("fence", |f| f.ask(false).and(f.answer(1))),
@@ -170,6 +180,10 @@ fn heartbeat(commit: u64, match_position: LogPosition, context: Bytes) -> Body {
     Body::Heartbeat(Heartbeat { commit: Index::new(commit), match_position, context })
 }
 
+fn precommit(index: u64) -> Body {
+    heartbeat(0, at(0, 0), words(&[u64::from_be_bytes(*b"\xffRAFTPRE"), index]))
+}
+
 fn reply(context: Bytes) -> Body {
     Body::HeartbeatReply(HeartbeatReply { context })
 }
@@ -200,6 +214,16 @@ fn a_node_applies_only_entries_that_are_committed_by_its_durable_term() -> Check
     f.copy(4, 1, at(1, 2)).and(f.elect(1, 2, 2)).and(f.append(1)).and(f.copy(2, 2, at(2, 3)))?;
     assert!(f.proof.on_applied(id(4), at(1, 2)).is_err());
     f.copy(4, 2, at(1, 2)).and(f.proof.on_applied(id(4), at(1, 2)))
+}
+
+#[test]
+fn a_follower_completes_a_precommit_only_once_its_disk_holds_the_entry() -> Check {
+    let mut f = Forge::new(3)?;
+    f.send(1, 2, precommit(2))?;
+    let hard = raft_core::HardState { term: Term::new(1), commit: Index::new(2), ..Default::default() };
+    let ahead = Memory { hard, log: at(1, 2), role: Follower, is_full: true, members: None };
+    assert!(f.proof.on_call(id(2), ahead).is_err());
+    f.copy(2, 1, at(1, 2)).and(f.run(2, Follower, 2))
 }
 
 #[test]

@@ -65,6 +65,9 @@ struct Args {
     /// Enable check-quorum (use it with --ticks)
     #[arg(long)]
     check_quorum: bool,
+    /// Let followers complete the leader's precommits
+    #[arg(long)]
+    commit_on_followers: bool,
     /// Let the last node join through a joint membership change
     #[arg(long)]
     joint: bool,
@@ -181,6 +184,7 @@ impl Args {
             (self.compact, self.unvalidated, self.lead_on);
         (scenario.refounded, scenario.echoes) = (self.refounded, self.echoes);
         (scenario.cut, scenario.late, scenario.behind) = (self.cut.clone(), self.late, self.behind);
+        scenario.commit_on_followers = self.commit_on_followers;
         scenario
     }
 }
