@@ -4,6 +4,12 @@
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
 //! [`Unreadable`]: crate::StorageError::Unreadable
+//! [`commit_on_followers`]: crate::NodeBuilder::commit_on_followers
+//! [`forward_proposals`]: crate::Config::forward_proposals
+//! [`fuzz/proof`]: crate::guide#files-in-the-repository
+//! [`max_apply_ahead`]: crate::Config::max_apply_ahead
+//! [`read_index`]: crate::RawNode::read_index
+//! [`why_read_waits`]: crate::Inspect::why_read_waits
 //! [`context`]: crate::ConfChangeV2::context
 //! [`examples/tonic`]: crate::guide#files-in-the-repository
 //! [`is_fatal_for_sender`]: crate::StepError::is_fatal_for_sender

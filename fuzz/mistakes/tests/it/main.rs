@@ -1,6 +1,7 @@
 //! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
 
 mod fetching;
+mod forwarding;
 #[path = "../../../../examples/host/driver/examples/journal"]
 mod journal {
     pub(crate) mod glue;
