@@ -11,7 +11,7 @@ pub type Batch = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// An ordered key-value database. Everything that is readable when you open it must be durable.
 ///
-/// Opening must also detect damage. `raft_core::guide::fuzzing` has recipes for RocksDB, LMDB and redb.
+/// Opening must also detect damage. `raft_core::guide::storage` has recipes for RocksDB, LMDB and redb.
 pub trait Database {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;

@@ -21,7 +21,7 @@ const DELETED: u32 = u32::MAX;
 ///
 /// A killed process leaves its unsynced batches readable, so [flush](Store::flush) a store after you open it.
 ///
-/// The kit never damages a store. `raft_core::guide::fuzzing` lists the checks that a real database needs to
+/// The kit never damages a store. `raft_core::guide::storage` lists the checks that a real database needs to
 /// detect damage. Don't use sled, because a power cut can lose batches that it has flushed.
 #[derive(Clone, Debug)]
 pub struct Store {

@@ -5,7 +5,8 @@
 //! [duty]: super::duties
 //! [from raft-rs]: super::from_raft_rs
 //! [a durable loop]: super::durable_loop
-//! [a lost disk]: super::membership#a-lost-disk
+//! [checks of your own]: super::storage#detecting-damage
+//! [match these calls]: super::storage#using-a-database
 //! [measurements]: crate::guide#files-in-the-repository
 //!
 #![doc = include_str!("../../guide/fuzzing.md")]
