@@ -1,4 +1,5 @@
-//! The task that drives a node. The numbered comments refer to the seven steps in raft-core's documentation.
+//! The task that drives a node. Its log is in memory, so it applies entries after the write. With a disk, use
+//! the order of "The loop" in raft-core's documentation.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,6 +1,6 @@
 //! [Fuzzing]: super::fuzzing
 //! [network]: super::network
 //! [the example `journal`]: crate::guide#files-in-the-repository
-//! [the quick order]: crate#the-quick-order
+//! [the loop]: crate#the-loop
 //!
 #![doc = include_str!("../../guide/durable_loop.md")]
