@@ -1,16 +1,23 @@
-//! Checks that the loop in README.md is the code that runs.
+//! Checks that the Rust in README.md is code that runs.
+
+/// Asserts that the lines of a code block occur in `source`, in their order. Comments don't count, and a
+/// block comment stands for the omitted rest of its line.
+fn assert_copied(block: usize, source: &str) {
+    let readme = include_str!("../../../../README.md");
+    let (code, _) = readme.split("```rust\n").nth(block).unwrap().split_once("```").unwrap();
+    let mut lines = source.lines().map(|line| line.trim_start_matches([' ', '/']));
+    for line in code.lines() {
+        let line = line.split(" //").next().unwrap().split(" /*").next().unwrap().trim();
+        assert!(lines.any(|other| other == line), "README.md has a line that its source doesn't: {line}");
+    }
+}
 
 #[test]
 fn the_loop_in_the_readme_is_copied_from_three_rs() {
-    let readme = include_str!("../../../../README.md");
-    let source = include_str!("../../../../raft-core/examples/three.rs");
-    let (_, rest) = readme.rsplit_once("```rust\n").unwrap();
-    let (code, _) = rest.split_once("```").unwrap();
-    let mut lines = source.lines().map(str::trim);
-    for line in code.lines().map(str::trim) {
-        assert!(
-            lines.any(|other| other == line),
-            "README.md has a line that raft-core/examples/three.rs doesn't: {line}"
-        );
-    }
+    assert_copied(1, include_str!("../../../../raft-core/examples/three.rs"));
+}
+
+#[test]
+fn the_lines_for_host_in_the_readme_are_a_doctest() {
+    assert_copied(2, include_str!("../../../../examples/host/src/lib.rs"));
 }
