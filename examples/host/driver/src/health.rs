@@ -3,11 +3,9 @@
 //! A node is healthy if it makes progress: it has a leader that commits entries and confirms reads, it stores
 //! what is committed, and its state machine applies that. Replies to heartbeats aren't enough.
 //!
-//! With raft-host, call `Host::health` and `Host::cluster_health`. In a runtime of your own:
-//!
-//! 1. Call [`Driver::health`](crate::driver::Driver::health) for each group of a node, and
-//!    [merge](NodeHealth::merge) the results.
-//! 2. Collect these from all nodes that respond, and pass them to [`ClusterHealth::of`].
+//! With raft-host, call `Host::health` and `Host::cluster_health`. In a loop of your own, collect
+//! [`Node::health`](crate::Node::health) from all nodes that respond, and pass the results to
+//! [`ClusterHealth::of`].
 //!
 //! # Limits
 //!

@@ -209,8 +209,8 @@ impl Repair {
         self.unconfirmed().map(|group| (group, self.request(to))).collect()
     }
 
-    /// Handles a peer's reply to [`ListGroups`](crate::driver::Relay::ListGroups), which you must send
-    /// together with the [`requests`](Repair::requests). Returns further requests for that peer.
+    /// Handles a peer's reply to `Relay::ListGroups`, which you must send together with the
+    /// [`requests`](Repair::requests). Returns further requests for that peer.
     pub fn on_groups(&mut self, from: NodeId, list: GroupList) -> Vec<(GroupId, Message)> {
         let known = self.list.get_or_insert_default();
         known.merge(list);

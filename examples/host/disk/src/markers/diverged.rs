@@ -12,8 +12,7 @@ use crate::fs::names::DIVERGED;
 pub struct Quarantine(pub(crate) Arc<DataDir>);
 
 impl Quarantine {
-    /// Marks the directory, durably. Call this after a divergence, so that
-    /// `Driver::open` refuses it.
+    /// Marks the directory, durably. Call this after a divergence, so that no node starts on it.
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the mark can't be written.

@@ -16,7 +16,7 @@ use crate::fatal::Fatal;
 use crate::machine::{Envelope, Machine, Profile, WriteSnapshot};
 use crate::request::write::WriteError;
 
-/// A handle to a driver's state machine, for reading it on any thread.
+/// A handle to a group's state machine, for reading it on any thread.
 pub struct Shared<M> {
     pub(super) machine: Arc<RwLock<M>>,
     facts: Arc<Facts>,
@@ -94,7 +94,7 @@ impl<M> Shared<M> {
         self.facts.cluster.get().copied()
     }
 
-    /// Returns whether an operator [holds back](crate::driver::Driver::hold_upgrade) new commands.
+    /// Returns whether an operator holds back new commands.
     pub fn is_upgrade_held(&self) -> bool {
         self.facts.is_held.load(Ordering::Acquire)
     }
@@ -209,8 +209,8 @@ impl<M: Machine> Shared<M> {
         }
     }
 
-    /// Checks a client's command before you [`submit`](crate::driver::Driver::submit) it. Waits while a batch
-    /// is applied, so call this on the client's thread.
+    /// Checks a client's command before you write it. Waits while a batch is applied, so call this on the
+    /// client's thread.
     ///
     /// # Errors
     /// Returns [`WriteError::Refused`] if the state machine's `check` refuses the command, or panics.

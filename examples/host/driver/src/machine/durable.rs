@@ -197,7 +197,7 @@ pub trait DurableMachine: Send + 'static {
     fn install(&mut self, from: &mut dyn Read) -> io::Result<()>;
 }
 
-/// A [`DurableMachine`], as `Host::group` and [`Driver::open`](crate::driver::Driver::open) take it.
+/// A [`DurableMachine`], as `Host::group` takes it.
 ///
 /// The machine needn't be `Sync`, so reads take turns. For parallel queries, call `Host::confirm`, then read
 /// the database through a connection of your own.

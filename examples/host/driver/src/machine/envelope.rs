@@ -30,6 +30,7 @@ impl RequestId {
     /// [`Applier`](crate::driver::Applier). A client must have one write in progress at a time.
     /// A group that has forgotten the client takes a repeated serial 1 for a new write.
     /// [`WriteRetries`](crate::driver::WriteRetries) prevents that.
+    #[doc(hidden)]
     pub fn wrap(self, command: &[u8]) -> Bytes {
         Envelope { id: self, stamp: None }.wrap(command)
     }

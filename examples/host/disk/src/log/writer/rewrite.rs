@@ -18,8 +18,7 @@ use crate::log::reader::LogReader;
 use crate::scrub::Verifier;
 use crate::snapshot::SnapshotDescriptor;
 
-/// A group's data that only a new snapshot can replace. Pass it to
-/// `Driver::heal`.
+/// A group's data that only a new snapshot can replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Need {
     #[doc(hidden)]
