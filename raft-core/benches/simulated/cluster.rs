@@ -64,7 +64,7 @@ pub(super) struct Cluster<R: Replica> {
     /// If set, it holds back only the messages from this node, or only those to this node.
     pub(super) held_from: Option<usize>,
     pub(super) held_to: Option<usize>,
-    /// The node that takes the writes, and answers when it has applied them. By default the leader takes them.
+    /// The node that takes the writes in place of the leader, and answers when it has applied them.
     pub(super) contact: Option<usize>,
     /// The first word of each finished write, and the time of its end.
     pub(super) writes: Vec<(u64, u64)>,

@@ -29,7 +29,7 @@ pub(super) struct History {
     votes: BTreeMap<(Term, NodeId), NodeId>,
     /// The votes that were on wiped disks: the term, the voter and the candidate, which may still count them.
     forgotten: BTreeSet<(Term, NodeId, NodeId)>,
-    /// The last entries of wiped disks, on which a precommit may still count: the node, the term and the index.
+    /// The last entries of wiped disks, on which a precommit may still count: node, term and index.
     lost: BTreeSet<(NodeId, Term, usize)>,
     /// The committed entries, each with the term in which it was committed (`LeaderCompleteness`).
     committed: Vec<(Cell, Term)>,
