@@ -20,7 +20,7 @@ pub(crate) mod calls;
 #[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod files;
 #[expect(missing_docs, reason = "only `internal` exports them")]
-pub(crate) mod turn;
+pub(crate) mod state;
 
 #[cfg(test)]
 mod tests;
@@ -36,4 +36,4 @@ pub use job::{Done, Job, JobKind};
 pub use request::{Request, WritePolicy};
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};
-pub use turn::ticks::uptime;
+pub use state::ticks::uptime;

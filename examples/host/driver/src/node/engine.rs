@@ -1,4 +1,4 @@
-//! The state of a node. The modules below add its methods.
+//! The engine, which owns all parts of a node. The modules below add its methods.
 
 mod disputes;
 mod group_turn;
@@ -23,12 +23,12 @@ use super::files::budget::Budget;
 use super::files::storage::Storage;
 use super::files::waiting::Waiting;
 use super::settings::NodeSettings;
-use super::turn::effect::Effect;
-use super::turn::groups::Groups;
-use super::turn::notices::Notices;
-use super::turn::problems::Problems;
-use super::turn::replies::Replies;
-use super::turn::ticks::Ticks;
+use super::state::effect::Effect;
+use super::state::groups::Groups;
+use super::state::notices::Notices;
+use super::state::problems::Problems;
+use super::state::replies::Replies;
+use super::state::ticks::Ticks;
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known};

@@ -6,7 +6,7 @@ use raft_proto::{ConfState, Index, NodeId};
 use super::outcome::Check;
 use super::reference::{Reference, explain_failure};
 use crate::node::job::{Done, Job, JobOutcome};
-use crate::node::turn::group::Group;
+use crate::node::state::group::Group;
 
 pub(super) type Replica = Group;
 

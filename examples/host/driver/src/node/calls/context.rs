@@ -11,8 +11,8 @@ use crate::node::admin::runtime::Runtime;
 use crate::node::files::budget::Budget;
 use crate::node::files::storage::Storage;
 use crate::node::settings::NodeSettings;
-use crate::node::turn::group::GroupDriver;
-use crate::node::turn::groups::Groups;
+use crate::node::state::group::GroupDriver;
+use crate::node::state::groups::Groups;
 use crate::oneshot::{self, Receiver, Sender};
 
 /// A request in progress. Dropping it reports its result, or its last error.

@@ -11,17 +11,17 @@ use crate::handshake::FirstStart;
 use crate::node::admin::operation::encode_reply;
 use crate::node::admin::overloaded;
 use crate::node::admin::serving::Serving;
-use crate::node::admission::Turns;
+use crate::node::admission::NodeLimits;
 use crate::node::calls::Calls;
 use crate::node::calls::context::Scope;
 use crate::node::files::budget::Budget;
 use crate::node::files::log_queue::LogTask;
 use crate::node::files::storage::Storage;
 use crate::node::job::Job;
-use crate::node::turn::effect::Effect;
-use crate::node::turn::group::Group;
-use crate::node::turn::notices::Notices;
-use crate::node::turn::replies::Replies;
+use crate::node::state::effect::Effect;
+use crate::node::state::group::Group;
+use crate::node::state::notices::Notices;
+use crate::node::state::replies::Replies;
 
 /// The maximum number of steps of a driver in one turn, because the other groups and the inputs wait
 /// meanwhile.
@@ -122,12 +122,12 @@ impl GroupTurn<'_> {
 
     /// Has the applier's tasks run, and tells it when to report. Admission has seen the index `applied`.
     /// Returns whether the applier has got that far already, on its own thread.
-    pub(super) fn wake_applier(&mut self, applied: Index, turns: &Turns) -> bool {
+    pub(super) fn wake_applier(&mut self, applied: Index, limits: &NodeLimits) -> bool {
         let group = &*self.group;
         if !group.driver.uses_applier() && group.admission.len() == 0 {
             return false;
         }
-        let has_news = group.machine.mailbox.await_applied(group.awaited(applied, turns));
+        let has_news = group.machine.mailbox.await_applied(group.awaited(applied, limits));
         if group.driver.has_tasks() {
             self.effects.push_back(Effect::Apply(group.id));
         }

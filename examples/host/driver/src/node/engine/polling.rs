@@ -12,8 +12,8 @@ use super::Engine;
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::node::job::JobOutcome;
-use crate::node::turn::effect::Effect;
-use crate::node::turn::event::PeerEvent;
+use crate::node::state::effect::Effect;
+use crate::node::state::event::PeerEvent;
 use crate::node::{Datagram, Done, Job, JobKind};
 
 /// The part of a tick after which a busy node lets its caller look for inputs.
@@ -190,7 +190,7 @@ impl Engine {
                 let Some(group) = self.groups.all.get_mut(&done.group) else { return };
                 group.applying_after = None;
                 self.jobs.to_apply.extend(group.machine.mailbox.keep_claim().then_some(done.group));
-                if group.machine.mailbox.must_wake() || group.admission.awaits_machine(&self.groups.turns) {
+                if group.machine.mailbox.must_wake() || group.admission.awaits_machine(&self.groups.limits) {
                     self.groups.touch(done.group);
                 }
             }

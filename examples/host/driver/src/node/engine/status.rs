@@ -9,7 +9,7 @@ use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::node::files::directory::Directory;
 use crate::node::files::log_queue::LogQueue;
 use crate::node::files::waiting::Waiting;
-use crate::node::turn::group::Group;
+use crate::node::state::group::Group;
 
 /// The writes of a group that [wait on this node](crate::node#overload), and aren't in the log yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,8 +14,8 @@ use crate::driver::Formats;
 use crate::fatal::Fatal;
 use crate::node::admin::runtime::Runtime;
 use crate::node::calls::context::{Context, Current};
-use crate::node::turn::effect::Effect;
-use crate::node::turn::groups::{Groups, mark};
+use crate::node::state::effect::Effect;
+use crate::node::state::groups::{Groups, mark};
 
 impl Engine {
     pub fn next_effect(&mut self) -> Option<Effect> {
@@ -63,7 +63,7 @@ impl Engine {
         self.waiting = 0;
         self.is_checking = false;
         self.review_space();
-        let was_limiting = self.groups.turns.is_limiting();
+        let was_limiting = self.groups.limits.is_limiting();
         let mut due = std::mem::take(&mut self.groups.due);
         for id in due.drain(..) {
             self.work(id)?;
@@ -71,7 +71,7 @@ impl Engine {
         // Keeps the memory of the list.
         due.append(&mut self.groups.due);
         self.groups.due = due;
-        self.groups.pass_turn(was_limiting);
+        self.groups.offer_room(was_limiting);
         self.groups.check_unusable()?;
         self.follow_list().map_err(Fatal::other)?;
         for ((id, _), notice) in self.notices.due(self.now) {
@@ -93,7 +93,7 @@ impl Engine {
     /// 4. Those jobs give the applier further tasks, so it is woken after them.
     /// 5. Only then is it known whether the group may sleep.
     fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
-        let Groups { all, awake, due, queued_bytes, turns, .. } = &mut self.groups;
+        let Groups { all, awake, due, queued_bytes, limits, .. } = &mut self.groups;
         // The group may have been deleted since it became due.
         let Some(group) = all.get_mut(&id) else { return Ok(()) };
         let Some(storage) = self.state.storage() else { return Ok(()) };
@@ -101,7 +101,7 @@ impl Engine {
 
         turn.group.is_due = false;
         *queued_bytes -= turn.group.admission.bytes();
-        turn.group.pass_on(turns, self.now);
+        turn.group.pass_on(limits, self.now);
         *queued_bytes += turn.group.admission.bytes();
         let applied = turn.group.driver.applied();
 
@@ -111,7 +111,7 @@ impl Engine {
         self.waiting += turn.group.driver.waiting();
         self.is_checking |= turn.group.admission.awaits_quick_check(self.now);
         turn.begin_jobs(&mut self.budget);
-        let has_news = turn.wake_applier(applied, turns);
+        let has_news = turn.wake_applier(applied, limits);
 
         if has_more || has_news || group.admission.has_flight() {
             mark(group, due);

@@ -234,7 +234,7 @@ fn busy_nodes_share_the_capacity() {
 }
 
 #[test]
-fn many_groups_on_one_machine_keep_its_rate_and_take_turns() {
+fn many_groups_on_one_machine_keep_its_rate_and_share_it() {
     // Both allow for 400 writes in the second half. A check runs twice, and its jobs queue twice.
     for (apply, check, least) in [(50, 0, 340), (0, 25, 300)] {
         let costs = Costs { apply: [ms(apply); 3], check: ms(check), is_shared: true, ..Costs::default() };

@@ -1,4 +1,4 @@
-//! The parts of a node's turn: its inputs, the groups that it serves, and its effects.
+//! The state that a node keeps between its turns, the events that change it, and the effects that result.
 
 pub(crate) mod effect;
 pub(crate) mod event;

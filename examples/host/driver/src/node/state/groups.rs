@@ -8,7 +8,7 @@ use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::neighbours::Change;
 use crate::node::admission::share::{MAX_BYTES, has_room};
-use crate::node::admission::{Turns, refuse};
+use crate::node::admission::{NodeLimits, refuse};
 use crate::request::attempt::Attempt;
 use crate::request::write::WriteError;
 
@@ -25,7 +25,7 @@ pub(crate) struct Groups {
     pub(crate) unusable: Vec<(GroupId, String)>,
     /// The memory of the writes that wait for their admission, in bytes.
     pub(crate) queued_bytes: usize,
-    pub(crate) turns: Turns,
+    pub(crate) limits: NodeLimits,
     /// The remaining ticks for which an empty group may have this node as a member without having said so.
     listening: u8,
 }
@@ -38,7 +38,7 @@ impl Groups {
             due: Vec::new(),
             unusable: Vec::new(),
             queued_bytes: 0,
-            turns: Turns::new(election_timeout, max_writes_in_flight),
+            limits: NodeLimits::new(election_timeout, max_writes_in_flight),
             listening: 0,
         }
     }
@@ -91,22 +91,22 @@ impl Groups {
     pub(crate) fn remove(&mut self, id: GroupId) {
         if let Some(mut group) = self.all.remove(&id) {
             self.queued_bytes -= group.admission.bytes();
-            group.admission.leave(&mut self.turns);
+            group.admission.leave(&mut self.limits);
         }
         self.awake.remove(&id);
     }
 
     /// Lets the next turn look at the group that may have got room. If the node has only just reached its
     /// limit, the others look too, because they haven't watched for the end of their writes so far.
-    pub(crate) fn pass_turn(&mut self, was_limiting: bool) {
-        if self.turns.is_limiting() && !was_limiting {
+    pub(crate) fn offer_room(&mut self, was_limiting: bool) {
+        if self.limits.is_limiting() && !was_limiting {
             for id in &self.awake {
                 if let Some(group) = self.all.get_mut(id) {
                     mark(group, &mut self.due);
                 }
             }
         }
-        if let Some(next) = self.turns.take_due() {
+        if let Some(next) = self.limits.take_due() {
             self.touch(next);
         }
     }

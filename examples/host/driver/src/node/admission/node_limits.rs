@@ -22,7 +22,7 @@ pub(super) struct GroupLoad {
     pub(super) stuck: usize,
 }
 
-pub(crate) struct Turns {
+pub(crate) struct NodeLimits {
     pub(super) meter: Meter,
     /// The longest round trip that a link can explain. Campaigns overlap on links that are any slower.
     pub(super) max_round_trip: Duration,
@@ -39,9 +39,9 @@ pub(crate) struct Turns {
     pub(crate) refusals: Refusals,
 }
 
-impl Turns {
-    pub(crate) fn new(election_timeout: Duration, max_writes: Option<usize>) -> Turns {
-        Turns {
+impl NodeLimits {
+    pub(crate) fn new(election_timeout: Duration, max_writes: Option<usize>) -> NodeLimits {
+        NodeLimits {
             meter: Meter::default(),
             max_round_trip: election_timeout / 2,
             max_writes,
@@ -103,7 +103,7 @@ impl Turns {
         self.has_changed |= new.writes < old.writes || new.stuck < old.stuck || (old.is_busy && !new.is_busy);
     }
 
-    /// Returns whether it is this group's turn.
+    /// Returns whether this group is the first of those that wait.
     pub(super) fn is_next(&self, group: GroupId) -> bool {
         self.waiting.front() == Some(&group)
     }
@@ -113,8 +113,8 @@ impl Turns {
         self.meter.is_full = true;
     }
 
-    /// Ends the turn of the first group. If it `wants_more`, it waits behind the others.
-    pub(super) fn end_turn(&mut self, wants_more: bool) {
+    /// Moves on to the next group that waits. If the first one `wants_more`, it waits behind the others.
+    pub(super) fn serve_next(&mut self, wants_more: bool) {
         if wants_more {
             self.waiting.rotate_left(1);
         } else {
@@ -149,45 +149,45 @@ mod tests {
 
     const QUICK: Times = Times { usual: Duration::ZERO, longest: MAX_DELAY };
 
-    /// Returns the turns of a node on which a write has taken a millisecond.
-    fn measured() -> Turns {
-        let mut turns = Turns::new(Duration::from_secs(1), None);
-        turns.meter.on_finished(1, turns.meter.start(Duration::ZERO), Duration::from_millis(1));
-        turns
+    /// Returns the limits of a node on which a write has taken a millisecond.
+    fn measured() -> NodeLimits {
+        let mut limits = NodeLimits::new(Duration::from_secs(1), None);
+        limits.meter.on_finished(1, limits.meter.start(Duration::ZERO), Duration::from_millis(1));
+        limits
     }
 
     /// Each group always has writes to admit. They finish in a random order, one in each step.
     #[test]
-    fn groups_that_always_want_room_get_equally_many_turns_within_the_limit() {
+    fn groups_that_always_want_room_are_served_equally_often_within_the_limit() {
         for seed in 0..cases::of(60) {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let (mut turns, mut now) = (measured(), Duration::from_millis(1));
+            let (mut limits, mut now) = (measured(), Duration::from_millis(1));
             let (groups, step) = (rng.u64(4..40), Duration::from_millis(rng.u64(1..50)));
             let (mut flying, mut counts) = (Vec::new(), vec![0; groups as usize]);
             // Other groups keep the node busy, so its limit always applies.
             for _ in 0..MIN_BUSY_GROUPS {
-                turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, stuck: 0 });
+                limits.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, stuck: 0 });
             }
-            (0..groups).for_each(|group| turns.join(GroupId(group)));
-            turns.on_changed();
+            (0..groups).for_each(|group| limits.join(GroupId(group)));
+            limits.on_changed();
             for _ in 0..300 {
-                while let Some(group) = turns.take_due() {
+                while let Some(group) = limits.take_due() {
                     let other = GroupId((group.0 + rng.u64(1..groups)) % groups);
-                    assert_eq!(turns.room(other, Duration::MAX, QUICK, now), 0, "{seed}");
-                    let writes = turns.room(group, Duration::MAX, QUICK, now);
+                    assert_eq!(limits.room(other, Duration::MAX, QUICK, now), 0, "{seed}");
+                    let writes = limits.room(group, Duration::MAX, QUICK, now);
                     if writes > 0 {
-                        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes, stuck: 0 });
-                        assert!(turns.writes <= turns.meter.limit(Duration::MAX, QUICK, now));
-                        flying.extend(std::iter::repeat_n(turns.meter.start(now), writes));
+                        limits.on_load(GroupLoad::default(), GroupLoad { is_busy: false, writes, stuck: 0 });
+                        assert!(limits.writes <= limits.meter.limit(Duration::MAX, QUICK, now));
+                        flying.extend(std::iter::repeat_n(limits.meter.start(now), writes));
                         counts[group.0 as usize] += 1;
-                        turns.end_turn(true);
+                        limits.serve_next(true);
                     }
                 }
                 assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
                 now += step;
-                turns.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), now);
-                turns.on_load(GroupLoad { is_busy: false, writes: 1, stuck: 0 }, GroupLoad::default());
-                turns.advance(QUICK, now);
+                limits.meter.on_finished(1, flying.swap_remove(rng.usize(..flying.len())), now);
+                limits.on_load(GroupLoad { is_busy: false, writes: 1, stuck: 0 }, GroupLoad::default());
+                limits.advance(QUICK, now);
             }
             assert!(counts.iter().all(|count| (counts[0] - 1..=counts[0]).contains(count)), "{counts:?}");
         }
@@ -195,19 +195,19 @@ mod tests {
 
     #[test]
     fn groups_that_are_stuck_leave_the_room_to_the_others() {
-        let (mut turns, now) = (measured(), Duration::from_secs(60));
+        let (mut limits, now) = (measured(), Duration::from_secs(60));
         for _ in 0..40 {
-            turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, stuck: 0 });
+            limits.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 0, stuck: 0 });
         }
-        turns.advance(QUICK, now);
-        assert!(turns.room(GroupId(1), Duration::MAX, QUICK, now) > 100);
+        limits.advance(QUICK, now);
+        assert!(limits.room(GroupId(1), Duration::MAX, QUICK, now) > 100);
     }
 
     #[test]
     fn the_backlog_of_one_group_holds_up_no_other() {
-        let mut turns = measured();
-        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000, stuck: 0 });
-        turns.join(GroupId(1));
-        assert!(turns.room(GroupId(2), Duration::MAX, QUICK, Duration::from_secs(2)) > 0);
+        let mut limits = measured();
+        limits.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000, stuck: 0 });
+        limits.join(GroupId(1));
+        assert!(limits.room(GroupId(2), Duration::MAX, QUICK, Duration::from_secs(2)) > 0);
     }
 }
