@@ -109,12 +109,14 @@ impl NodeLimits {
     }
 
     pub(super) fn join(&mut self, group: GroupId) {
+        debug_assert!(!self.waiting.contains(&group), "group {group} waits already");
         self.waiting.push_back(group);
         self.meter.is_full = true;
     }
 
     /// Moves on to the next group that waits. If the first one `wants_more`, it waits behind the others.
     pub(super) fn serve_next(&mut self, wants_more: bool) {
+        debug_assert!(!self.waiting.is_empty(), "no group waits for room");
         if wants_more {
             self.waiting.rotate_left(1);
         } else {

@@ -27,6 +27,7 @@ impl Engine {
         if self.failure.is_some() {
             return;
         }
+        // Calls come first, so that the groups pass on their writes and reads in this turn.
         self.calls.serve(Context {
             groups: &mut self.groups,
             budget: &mut self.budget,
@@ -64,6 +65,7 @@ impl Engine {
         self.is_checking = false;
         self.review_space();
         let was_limiting = self.groups.limits.is_limiting();
+        // A group that becomes due again waits for the next turn, so a busy one can't hold up the inputs.
         let mut due = std::mem::take(&mut self.groups.due);
         for id in due.drain(..) {
             self.work(id)?;
@@ -96,6 +98,7 @@ impl Engine {
         let Groups { all, awake, due, queued_bytes, limits, .. } = &mut self.groups;
         // The group may have been deleted since it became due.
         let Some(group) = all.get_mut(&id) else { return Ok(()) };
+        debug_assert!(matches!(self.state, State::Running(_)), "group {id} exists before the repair");
         let Some(storage) = self.state.storage() else { return Ok(()) };
         let mut turn = GroupTurn { group, storage, effects: &mut self.effects, now: self.now };
 
@@ -103,6 +106,7 @@ impl Engine {
         *queued_bytes -= turn.group.admission.bytes();
         turn.group.pass_on(limits, self.now);
         *queued_bytes += turn.group.admission.bytes();
+        // Admission has seen this index. The driver's steps below can raise it, which is news for admission.
         let applied = turn.group.driver.applied();
 
         turn.accept_calls(&mut self.calls);
