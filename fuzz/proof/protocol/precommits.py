@@ -46,7 +46,7 @@ def complete_a_precommit(s: State) -> Step:
             Condition("precommit::complete", "commit_beyond_precommit", index(e) <= Precommit.index(m)),
             Condition("precommit::complete", "precommit_of_any_entry", term_of(e) == s.now(n)),
             Condition("precommit::complete", "precommit_before_persist", prefix(e, s.log(n))),
-            Condition("precommit::queue_own_copy", "forgetful_node_completes", s.full(n)),
+            Condition("precommit::on_acceptance", "forgetful_node_completes", s.full(n)),
         ],
         dict(
             commit=put(s.commit, n, later(s.commit(n), e)),
