@@ -47,6 +47,10 @@ impl RoundTrips {
 
     pub(super) fn sent(&self, group: GroupId, message: &Message) {
         let Body::Heartbeat(heartbeat) = &message.body else { return };
+        // A precommit has this form, and gets no reply.
+        if heartbeat.commit.is_zero() && !heartbeat.context.is_empty() {
+            return;
+        }
         let (now, mut samples) = (Instant::now(), self.samples());
         let is_due = |last: &Sample| now >= last.sent + if last.awaited.is_some() { LOST } else { INTERVAL };
         if samples.get(&message.to).is_none_or(is_due) {
@@ -80,4 +84,26 @@ impl RoundTrips {
 
 fn label(peer: NodeId) -> [(&'static str, String); 1] {
     [("To", format!("{:x}", peer.get()))]
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_proto::{Heartbeat, HeartbeatReply, Index};
+
+    use super::*;
+
+    #[test]
+    fn a_precommit_does_not_hold_up_the_measurements() {
+        let (trips, [leader, peer]) = (RoundTrips::default(), [1, 2].map(|id| NodeId::new(id).unwrap()));
+        let message = |from, to, body| Message { from, to, term: Term::new(1), body };
+        let precommit = Heartbeat { context: "a precommit".into(), ..Heartbeat::default() };
+        for heartbeat in [precommit, Heartbeat { commit: Index::new(1), ..Heartbeat::default() }] {
+            trips.sent(GroupId::FIRST, &message(leader, peer, Body::Heartbeat(heartbeat)));
+        }
+        trips.received(
+            GroupId::FIRST,
+            &message(peer, leader, Body::HeartbeatReply(HeartbeatReply::default())),
+        );
+        assert!(trips.times.get(&label(peer)).is_some());
+    }
 }
