@@ -78,6 +78,8 @@
 //! - Snapshots are frequent, and the log is cut after them. The function that writes a snapshot runs after
 //!   later commands were applied.
 //! - Members are added, replaced and removed, and leadership is transferred, through any member.
+//! - In half of the runs, all or most starts of a node have
+//!   [`commit_on_followers`](crate::NodeSettings::commit_on_followers).
 //!
 //! # Checks
 //!
@@ -91,6 +93,7 @@
 //! - Each output is the reference's. Outputs are compared in their `Debug` form.
 //! - An acknowledged write is in the log once, and its node shows it. A write that was reported as never
 //!   applied isn't in the log. A `write_once` takes effect once, and repeats its output.
+//! - A follower commits an entry before its leader only if a quorum has stored it.
 //! - The nodes' digests are equal, and none reports a divergence.
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.

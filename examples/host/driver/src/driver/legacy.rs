@@ -62,7 +62,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     #[deprecated(note = "use `Driver::open` or `Driver::open_storage`")]
     pub fn new(options: DriverOptions, storage: S, state: State<M>) -> Result<Driver<M, S>, StartError> {
         let applier = Applier::new(state.machine, options.directory, options.group, options.log.clone());
-        let driver = Driver::start(options, storage, state.metadata, state.book, ApplierParts::to(&applier))?;
+        let parts = ApplierParts::to(&applier);
+        let driver = Driver::start(options, storage, state.metadata, state.book, parts, false)?;
         Ok(Driver { applier: Some(Box::new(AnyMachine::new(applier))), ..driver })
     }
 

@@ -19,7 +19,8 @@ use crate::disk::{AddressBook, Uid};
 use crate::fixtures::id;
 use crate::simulation::scripted::{Cluster, Plan, Program, SECOND, Sum};
 
-const CURRENT: Program = Program { is_earlier: false, detects_divergence: false, policy: None };
+const CURRENT: Program =
+    Program { is_earlier: false, detects_divergence: false, policy: None, commits_on_followers: false };
 const EARLIER: Program = Program { is_earlier: true, ..CURRENT };
 
 type Outcome<T, E = AdminError> = oneshot::Receiver<Result<T, E>>;

@@ -7,7 +7,7 @@ pub(crate) mod stages;
 
 use std::collections::BTreeSet;
 
-use raft_core::{RawNode, RoleKind, Standing, Storage};
+use raft_core::{RawNode, RoleKind, Standing, Storage, WhyNotCommitted};
 use raft_proto::{Index, NodeId};
 use raft_status::role_name;
 
@@ -39,6 +39,7 @@ pub(crate) struct Diagnosis<'a, S> {
     pub(crate) disputed_digest: Option<Index>,
     /// A peer that counts other voters, unless most nodes agree with this one.
     pub(crate) other_voters: Option<NodeId>,
+    pub(crate) commit_on_followers: bool,
     pub(crate) is_asleep: bool,
     pub(crate) now: u64,
 }
@@ -200,12 +201,22 @@ impl<S: Storage> Diagnosis<'_, S> {
         self.stages.lacks_commits(self.raft, self.roster)
     }
 
+    /// Explains why this leader's next entry isn't committed, if its reads may wait for that.
+    fn why_write_is_in_flight(&self) -> Option<WhyNotCommitted> {
+        let next = self.raft.commit_index().next();
+        let may_wait = self.commit_on_followers && next <= self.raft.inspect().last_index();
+        may_wait.then(|| self.raft.inspect().why_not_committed(next))?
+    }
+
     /// Returns a problem if this node has no leader, or leads and can't commit or confirm reads.
     fn why_no_commits(&self, standing: Standing) -> Option<Problem> {
         let (id, role, voters) = (self.raft.id(), self.raft.role(), self.roster.conf_state().voters.len());
         let is_new = self.raft.commit_index().is_zero() && voters > 1;
         if self.stages.are_reads_late(self.raft) && !self.lacks_commits() {
-            let why = "the voters that respond and have all their data are no majority";
+            let why = match self.why_write_is_in_flight() {
+                Some(why) => format!("they wait for a write in flight: {why}"),
+                None => "the voters that respond and have all their data are no majority".to_owned(),
+            };
             let detail = format!("node {id} leads, but can't confirm reads: {why}");
             return Some(Problem::new(ProblemKind::NoCommit, detail));
         }

@@ -155,6 +155,12 @@ marks! {
     StrayBootstrap,
     /// A healthy cluster has refused a write because of overload.
     Overloaded,
+    /// A follower has committed an entry before its leader.
+    FollowerCommittedFirst,
+    /// A follower has done so while another voter ran without `commit_on_followers`.
+    FollowerCommittedAmongOthers,
+    /// A follower has acknowledged a write that its leader hadn't committed yet.
+    AcknowledgedBeforeLeader,
 }
 
 /// A simulation that found a bug. Print it to see what happened, and how to repeat it.

@@ -48,7 +48,9 @@ impl<M: Machine> Host<M> {
     /// them in a task.
     ///
     /// A leader learns late that it was replaced. If the reply must not be outdated, call
-    /// [`confirm`](Host::confirm) first, and check that the [`view`](Host::view) is still the same.
+    /// [`confirm`](Host::confirm) first, and check that the [`view`](Host::view) is still the same. The
+    /// leader may also apply a write later than the node that has acknowledged it, so call `confirm` if the
+    /// reply must reflect the caller's writes.
     pub fn calls(&self) -> Calls {
         let (sender, calls) = mpsc::channel(QUEUE);
         let mut current = self.group.calls.lock().unwrap_or_else(PoisonError::into_inner);

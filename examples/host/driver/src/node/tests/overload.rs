@@ -2,6 +2,7 @@
 
 mod limit;
 mod plant;
+mod regions;
 mod seams;
 mod worlds;
 

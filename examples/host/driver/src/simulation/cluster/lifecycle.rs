@@ -42,7 +42,9 @@ fn explain(id: NodeId, error: &StartError) -> String {
 impl Cluster<'_> {
     fn settings_of(&self, id: NodeId, members: &[NodeId]) -> NodeSettings {
         let node = self.node(id);
-        self.settings.of_node(id, node.files.data(), members, node.program, node.commands)
+        let mut program = node.program;
+        program.commits_on_followers |= self.settings.draw_commit_on_followers(id, self.now());
+        self.settings.of_node(id, node.files.data(), members, program, node.commands)
     }
 
     /// Bootstraps a node that is down.

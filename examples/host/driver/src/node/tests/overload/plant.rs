@@ -69,6 +69,8 @@ pub(super) struct Costs {
     pub(super) delay: Duration,
     /// The further delay to and from the third node.
     pub(super) far: Duration,
+    /// Returns the further delay from one node to another.
+    pub(super) distance: Option<fn(usize, usize) -> Duration>,
     pub(super) link_byte: Duration,
     /// Whether heartbeats wait behind entries.
     pub(super) has_one_lane: bool,
@@ -92,6 +94,7 @@ pub(super) struct Plant {
     /// The time before which no sync ends, on any node.
     pub(super) disks_stall_until: Duration,
     pub(super) sent_bytes: u64,
+    pub(super) sent_datagrams: u64,
     /// Changes the default settings.
     tune: Box<dyn Fn(&mut NodeSettings)>,
     groups: Vec<GroupId>,
@@ -134,6 +137,7 @@ impl Plant {
             stalls: vec![None; voters],
             disks_stall_until: Duration::ZERO,
             sent_bytes: 0,
+            sent_datagrams: 0,
             tune,
             groups: (0..groups).map(GroupId).collect(),
             rng: fastrand::Rng::with_seed(1),
@@ -251,7 +255,9 @@ impl Plant {
                     let bytes = datagram.encode().len() as u32;
                     *busy = self.now.max(*busy) + self.costs.link_byte * bytes;
                     let arrival = *busy + self.costs.delay + self.costs.far * u32::from(node == 2 || to == 2);
+                    let arrival = arrival + self.costs.distance.map_or(Duration::ZERO, |of| of(node, to));
                     self.sent_bytes += u64::from(bytes);
+                    self.sent_datagrams += 1;
                     if self.mute != Some(node) && self.deaf != Some(to) {
                         self.schedule(arrival, to, Input::Datagram(datagram));
                     }
