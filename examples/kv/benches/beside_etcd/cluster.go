@@ -35,13 +35,15 @@ type server struct {
 type node struct {
 	id                 string
 	client, peer, http string
-	dir                string
+	// The address that other nodes dial. It differs from peer if a proxy delays the connections.
+	advertised string
+	dir        string
 }
 
 func raftKVArgs(self node, all []node) []string {
 	var members []string
 	for _, node := range all {
-		members = append(members, node.id+"/"+node.peer)
+		members = append(members, node.id+"/"+node.advertised)
 	}
 	return []string{
 		"--id", self.id, "--cluster", strings.Join(members, ","), "--data-dir", self.dir,
@@ -52,13 +54,13 @@ func raftKVArgs(self node, all []node) []string {
 func etcdArgs(self node, all []node) []string {
 	var members []string
 	for _, node := range all {
-		members = append(members, node.id+"=http://"+node.peer)
+		members = append(members, node.id+"=http://"+node.advertised)
 	}
-	client, peer := "http://"+self.client, "http://"+self.peer
+	client := "http://" + self.client
 	return []string{
 		"--name", self.id, "--initial-cluster", strings.Join(members, ","), "--data-dir", self.dir,
 		"--listen-client-urls", client, "--advertise-client-urls", client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+		"--listen-peer-urls", "http://" + self.peer, "--initial-advertise-peer-urls", "http://" + self.advertised,
 	}
 }
 
@@ -77,6 +79,9 @@ type cluster struct {
 	dir       string
 	nodes     []node
 	processes []*exec.Cmd
+	// The delay in each direction of the connections that a node accepts from its peers, or nil.
+	delays  []time.Duration
+	proxies []net.Listener
 }
 
 // start starts the nodes in a new directory under parent. Call stop even if it fails.
@@ -84,13 +89,26 @@ func (c *cluster) start(s server, parent string) (err error) {
 	if c.dir, err = os.MkdirTemp(parent, "beside-etcd-"); err != nil {
 		return err
 	}
+	// The proxies listen first, so that they take none of the nodes' ports.
+	for range c.delays {
+		proxy, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return err
+		}
+		c.proxies = append(c.proxies, proxy)
+	}
 	free, err := freeAddresses(3 * nodeCount)
 	if err != nil {
 		return err
 	}
 	for i := 0; i < nodeCount; i++ {
 		id := strconv.Itoa(i + 1)
-		c.nodes = append(c.nodes, node{id, free[3*i], free[3*i+1], free[3*i+2], filepath.Join(c.dir, id)})
+		peer, advertised := free[3*i+1], free[3*i+1]
+		if c.delays != nil {
+			advertised = c.proxies[i].Addr().String()
+			go serveProxy(c.proxies[i], peer, c.delays[i])
+		}
+		c.nodes = append(c.nodes, node{id, free[3*i], peer, free[3*i+2], advertised, filepath.Join(c.dir, id)})
 	}
 	for _, node := range c.nodes {
 		log, err := os.Create(node.dir + ".log")
@@ -99,7 +117,7 @@ func (c *cluster) start(s server, parent string) (err error) {
 		}
 		defer log.Close()
 		args := s.args(node, c.nodes)
-		if s.name == raftKVName {
+		if strings.HasPrefix(s.name, raftKVName) {
 			bootstrap := exec.Command(s.binary, append([]string{"bootstrap"}, args...)...)
 			if output, err := bootstrap.CombinedOutput(); err != nil {
 				return fmt.Errorf("can't bootstrap node %s: %w\n%s", node.id, err, output)
@@ -136,6 +154,9 @@ func (c *cluster) stop() {
 		// These calls fail if the process has ended or was killed, which is the purpose.
 		_ = process.Process.Kill()
 		_ = process.Wait()
+	}
+	for _, proxy := range c.proxies {
+		proxy.Close()
 	}
 	if err := os.RemoveAll(c.dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)

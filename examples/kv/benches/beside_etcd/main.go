@@ -33,6 +33,7 @@ type options struct {
 	warmUp      time.Duration
 	duration    time.Duration
 	overload    time.Duration
+	regions     bool
 	connections int
 	dir         string
 }
@@ -52,6 +53,7 @@ func parseOptions() (options, error) {
 	flag.DurationVar(&o.warmUp, "warm-up", time.Second, "the time under load before a run is measured")
 	flag.DurationVar(&o.duration, "duration", 4*time.Second, "the measured time of a run")
 	flag.DurationVar(&o.overload, "overload", 0, "offer multiples of the capacity instead, each for this time")
+	flag.BoolVar(&o.regions, "regions", false, "measure latencies instead, with followers 62 and 70 ms away")
 	flag.IntVar(&o.connections, "connections", 4, "the number of connections to each node")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Usage: run [OPTION]... [DIR]")
@@ -99,6 +101,9 @@ func benchmark(ctx context.Context) error {
 	}
 	if o.overload > 0 {
 		return overload(ctx, o)
+	}
+	if o.regions {
+		return regions(ctx, o)
 	}
 	all := results{}
 	order := slices.Clone(o.servers)
