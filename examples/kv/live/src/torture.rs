@@ -144,6 +144,14 @@ pub type ReadBackup = fn(backup: Bytes, keys: &[String]) -> Result<Vec<Option<St
 /// # Errors
 /// Returns an error if an answer was wrong or the cluster didn't recover. Keeps the servers' data then.
 pub fn run(options: &Options, read_backup: ReadBackup) -> Result<(), Exit> {
+    run_with(options, false, read_backup)
+}
+
+/// Like [`run`], with or without the servers' setting `--commit-on-followers`.
+///
+/// # Errors
+/// Returns the errors of `run`.
+pub fn run_with(options: &Options, commit_on_followers: bool, read_backup: ReadBackup) -> Result<(), Exit> {
     machines::enter()?;
     let options = &Options { fault: possible(&options.fault)?, ..options.clone() };
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(1..1_000_000));
@@ -153,8 +161,9 @@ pub fn run(options: &Options, read_backup: ReadBackup) -> Result<(), Exit> {
     let mut found = false;
     let result = raft_kv_client::run(async {
         let mut signals = Signals::listen()?;
+        let rounds = play(options, commit_on_followers, seed, dir.path(), read_backup);
         tokio::select! {
-            result = play(options, seed, dir.path(), read_backup) => result.inspect_err(|_| found = true),
+            result = rounds => result.inspect_err(|_| found = true),
             signal = signals.next() => Err(Exit::failed(format!("{signal}; the nodes are stopped"))),
         }
     });
@@ -177,9 +186,17 @@ struct Totals {
     slowest: Duration,
 }
 
-async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup) -> Result<(), Exit> {
-    let mut servers = Servers::new(options.nodes, dir)?;
-    let load = Arc::new(Load::new(servers.addrs(), servers.client(), servers.starts(), read_backup));
+async fn play(
+    options: &Options,
+    commit_on_followers: bool,
+    seed: u64,
+    dir: &Path,
+    read_backup: ReadBackup,
+) -> Result<(), Exit> {
+    let mut servers = Servers::new(options.nodes, commit_on_followers, dir)?;
+    let mut load = Load::new(servers.addrs(), servers.client(), servers.starts(), read_backup);
+    load.pauses_lease_reads = commit_on_followers;
+    let load = Arc::new(load);
     let (mut totals, mut stage) = (Totals::default(), "at the start".to_owned());
     let rounds = rounds(options, seed, dir, &mut servers, &load, &mut totals, &mut stage);
     if let Err(why) = rounds.await {

@@ -3,6 +3,7 @@
 
 pub(crate) mod calls;
 mod client;
+mod follower_commits;
 mod leaderless;
 mod leases;
 mod locks;

@@ -44,6 +44,9 @@ pub(super) struct Load {
     backups: AtomicU64,
     /// The number of successful calls by gRPC.
     pub(super) grpc_calls: AtomicU64,
+    /// Whether clients make lease reads only in one second of four. Followers don't commit while the leader
+    /// has a lease.
+    pub(super) pauses_lease_reads: bool,
     expects_full_disk: AtomicBool,
     stop: AtomicBool,
 }
@@ -65,6 +68,7 @@ impl Load {
             answered: AtomicU64::new(0),
             backups: AtomicU64::new(0),
             grpc_calls: AtomicU64::new(0),
+            pauses_lease_reads: false,
             expects_full_disk: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         }
@@ -102,6 +106,10 @@ impl Load {
 
     pub(super) fn expects_full_disk(&self) -> bool {
         self.expects_full_disk.load(Ordering::Relaxed)
+    }
+
+    fn allows_lease_reads(&self) -> bool {
+        !self.pauses_lease_reads || self.clock.elapsed().as_secs() % 4 == 3
     }
 
     /// Returns whether the round ends.
@@ -230,7 +238,8 @@ impl LoadClient {
 
     async fn send(&mut self, key: &str, operation: Operation) -> Result<Outcome, String> {
         self.serial += 1;
-        let mut ask = request(key, operation, self.random.bool()).within(TIMEOUT);
+        let lease = self.random.bool() && self.load.allows_lease_reads();
+        let mut ask = request(key, operation, lease).within(TIMEOUT);
         // Half of the requests have a client id and a serial number, so they can be retried safely.
         let attempts = if self.random.bool() {
             ask = ask.session(self.name.clone(), self.serial);

@@ -58,7 +58,7 @@ impl Servers {
     ///
     /// # Errors
     /// Returns an error if the system doesn't allow it.
-    pub(super) fn new(count: u64, dir: &Path) -> Result<Servers, Exit> {
+    pub(super) fn new(count: u64, commit_on_followers: bool, dir: &Path) -> Result<Servers, Exit> {
         let credentials = dir.join("credentials");
         let mut program = Command::new(this_program().map_err(Exit::failed)?);
         run(program.arg("certificates").arg(&credentials).args((1..=count).map(|id| id.to_string())))?;
@@ -76,6 +76,9 @@ impl Servers {
             node.use_certificates(&credentials);
             node.set_argument("--tokens", credentials.join(TOKENS));
             node.serve_etcd();
+            if commit_on_followers {
+                node.add_flag("--commit-on-followers");
+            }
         }
         Ok(Servers { machines, http, starts: Arc::default() })
     }
