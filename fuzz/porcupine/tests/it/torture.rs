@@ -79,17 +79,27 @@ fn judge(saved: &str) -> usize {
     judged
 }
 
-#[test]
-fn the_history_of_each_key_is_linearizable_despite_faults() {
+/// Tortures servers with these further options, and checks the history of each key.
+fn assert_linearizable(options: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
     let histories = dir.path().join("histories");
     let mut torture = Command::new(std::env::var_os("RAFT_KV").expect("set RAFT_KV to the server's binary"));
-    torture.args(["torture", "--for", "5s", "--seed", "2", "--histories"]).arg(&histories);
+    torture.args(["torture", "--for", "5s", "--seed", "2", "--histories"]).arg(&histories).args(options);
     for fault in ["kill", "kill-all", "pause", "cut-off", "one-way", "transfer", "lose-disk", "replace"] {
         torture.args(["--fault", fault]);
     }
     assert!(torture.status().unwrap().success());
     assert!(judge(&std::fs::read_to_string(histories).unwrap()) > 100);
+}
+
+#[test]
+fn the_history_of_each_key_is_linearizable_despite_faults() {
+    assert_linearizable(&[]);
+}
+
+#[test]
+fn the_histories_are_linearizable_if_followers_commit() {
+    assert_linearizable(&["--commit-on-followers"]);
 }
 
 #[test]
