@@ -259,10 +259,15 @@ fn insert<T>(slots: &mut Vec<T>, at: usize, slot: T) {
     slots.insert(at, slot);
 }
 
-fn split_off<T>(slots: &mut Vec<T>, at: usize) -> Vec<T> {
+/// Returns the slots from `at` on, and frees their space.
+pub(super) fn split_off<T>(slots: &mut Vec<T>, at: usize) -> Vec<T> {
     let right = slots.split_off(at);
     if slots.capacity() > at + GROWTH {
-        slots.shrink_to_fit();
+        // `shrink_to_fit` may free nothing, because mimalloc keeps a block of which half is still in use.
+        // In the history's index, the left half rarely grows again.
+        let mut left = Vec::with_capacity(at);
+        left.append(slots);
+        *slots = left;
     }
     right
 }

@@ -149,3 +149,14 @@ fn a_change_copies_only_shared_nodes_on_its_path() {
     assert_eq!(place(&clone), before);
     assert!((10_002..=10_008).contains(&Arc::strong_count(&value)));
 }
+
+/// An allocator may shrink a block without freeing any of it, so the capacity alone proves nothing.
+#[test]
+fn an_even_split_moves_the_left_half_to_a_smaller_block() {
+    let mut left: Vec<u64> = (0..32).collect();
+    let block = left.as_ptr();
+    let right = node::split_off(&mut left, 16);
+    assert_ne!(left.as_ptr(), block);
+    assert_eq!((left.capacity(), right.capacity()), (16, 16));
+    assert!(left.into_iter().chain(right).eq(0..32));
+}
