@@ -224,6 +224,18 @@ func (c *cluster) usage() (cpu time.Duration, bytes int64, err error) {
 	return cpu, bytes, nil
 }
 
+// largest returns the highest value among the nodes of a size in /proc/PID/status, in bytes.
+func (c *cluster) largest(field string) (bytes int64, err error) {
+	for _, process := range c.processes {
+		kib, err := procNumber(process.Process.Pid, "status", field+":", 0)
+		if err != nil {
+			return 0, err
+		}
+		bytes = max(bytes, kib<<10)
+	}
+	return bytes, nil
+}
+
 // procNumber returns the field with this index after the last marker in a file of /proc.
 func procNumber(pid int, file, marker string, index int) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))

@@ -6,7 +6,7 @@
 // servers. A request that fails ends the benchmark.
 //
 // Both servers keep the history of all writes, so the faster one holds more data after the same time. The
-// rows that compare memory therefore send a fixed number of writes.
+// rows that compare memory therefore send a fixed number of writes, and so does -history.
 //
 // The runs of the two servers alternate, and each round swaps their order. A ratio compares the two runs of
 // one round, so that slow changes of the machine cancel out.
@@ -34,6 +34,7 @@ type options struct {
 	duration    time.Duration
 	overload    time.Duration
 	regions     bool
+	history     bool
 	connections int
 	dir         string
 }
@@ -54,6 +55,7 @@ func parseOptions() (options, error) {
 	flag.DurationVar(&o.duration, "duration", 4*time.Second, "the measured time of a run")
 	flag.DurationVar(&o.overload, "overload", 0, "offer multiples of the capacity instead, each for this time")
 	flag.BoolVar(&o.regions, "regions", false, "measure latencies instead, with followers 62 and 70 ms away")
+	flag.BoolVar(&o.history, "history", false, "measure the memory while the history grows instead")
 	flag.IntVar(&o.connections, "connections", 4, "the number of connections to each node")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Usage: run [OPTION]... [DIR]")
@@ -104,6 +106,9 @@ func benchmark(ctx context.Context) error {
 	}
 	if o.regions {
 		return regions(ctx, o)
+	}
+	if o.history {
+		return history(ctx, o)
 	}
 	all := results{}
 	order := slices.Clone(o.servers)

@@ -32,8 +32,40 @@ type result struct {
 	memory float64
 }
 
+// A setup is a running cluster with its keys, and the connections and watches of a row.
+type setup struct {
+	cluster *cluster
+	clients []*clientv3.Client
+	watches []clientv3.WatchChan
+}
+
+// senders returns the requests of each client of a row.
+func (s setup) senders(r row) []request {
+	senders := make([]request, r.clients)
+	for index := range senders {
+		senders[index] = r.newClient(s.clients[index%len(s.clients)], index)
+	}
+	return senders
+}
+
 // run measures a row on a new cluster.
-func run(ctx context.Context, o options, s server, r row) (_ result, err error) {
+func run(ctx context.Context, o options, s server, r row) (figures result, err error) {
+	err = withSetup(ctx, o, s, r, func(ctx context.Context, setup setup) (err error) {
+		senders, idle := setup.senders(r), setup.watches
+		if r.watches.shared {
+			senders[0], idle = awaitEvents(senders[0], setup.watches), nil
+		}
+		if figures, err = measure(ctx, o, setup.cluster, senders, r.requests); err != nil {
+			return err
+		}
+		return checkIdle(idle)
+	})
+	return figures, err
+}
+
+// withSetup prepares a new cluster for a row, calls use, and stops the cluster.
+func withSetup(ctx context.Context, o options, s server, r row,
+	use func(context.Context, setup) error) (err error) {
 	var c cluster
 	defer c.stop()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -49,45 +81,34 @@ func run(ctx context.Context, o options, s server, r row) (_ result, err error) 
 	late := time.AfterFunc(startTimeout, func() { cancel(fmt.Errorf("not ready after %v", startTimeout)) })
 	defer late.Stop()
 	if err := c.start(s, o.dir); err != nil {
-		return result{}, err
+		return err
 	}
 	if err := c.awaitListeners(ctx); err != nil {
-		return result{}, err
+		return err
 	}
 	var clients []*clientv3.Client
 	for len(clients) < min(o.connections, max(r.clients, r.watches.streams)) {
 		// This opens one connection to each node.
 		client, err := clientv3.New(clientv3.Config{Endpoints: c.endpoints(), Logger: zap.NewNop()})
 		if err != nil {
-			return result{}, err
+			return err
 		}
 		defer client.Close()
 		if err := awaitNodes(ctx, client); err != nil {
-			return result{}, err
+			return err
 		}
 		clients = append(clients, client)
 	}
 	if err := fill(ctx, clients[0], o.storedKeys()); err != nil {
-		return result{}, err
+		return err
 	}
 	watches, err := watch(ctx, clients, r.watches)
 	if err != nil {
-		return result{}, err
+		return err
 	}
 	late.Stop()
 	fmt.Fprintf(os.Stderr, "(processes %s)", c.pids())
-	senders := make([]request, r.clients)
-	for index := range senders {
-		senders[index] = r.newClient(clients[index%len(clients)], index)
-	}
-	if r.watches.shared {
-		senders[0], watches = awaitEvents(senders[0], watches), nil
-	}
-	figures, err := measure(ctx, o, &c, senders, r.requests)
-	if err != nil {
-		return result{}, err
-	}
-	return figures, checkIdle(watches)
+	return use(ctx, setup{&c, clients, watches})
 }
 
 // awaitNodes waits until the client has got a linearizable read from each node.
