@@ -6,7 +6,7 @@
 //! cargo run --release --manifest-path examples/host/benches/openraft/Cargo.toml
 //! ```
 //!
-//! Both libraries run in turn, several times. The table shows the medians.
+//! Each round runs both libraries, and the next one swaps their order. The table shows the medians.
 
 mod ours;
 mod theirs;
@@ -68,11 +68,21 @@ fn median(mut all: Vec<f64>) -> f64 {
 }
 
 fn main() {
-    println!("| clients | raft-host | openraft | ratio |\n|---|---|---|---|");
+    println!("| clients | raft-host | openraft | ratio | all rounds |\n|---|---|---|---|---|");
     for clients in CLIENTS {
-        let round = |_| (measure::<ours::Cluster>(clients), measure::<theirs::Cluster>(clients));
+        let round = |number: usize| {
+            if number.is_multiple_of(2) {
+                (measure::<ours::Cluster>(clients), measure::<theirs::Cluster>(clients))
+            } else {
+                let theirs = measure::<theirs::Cluster>(clients);
+                (measure::<ours::Cluster>(clients), theirs)
+            }
+        };
         let (ours, theirs): (Vec<f64>, Vec<f64>) = (0..ROUNDS).map(round).unzip();
-        let ratio = median(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs).collect());
-        println!("| {clients} | {:.0} | {:.0} | {ratio:.2} |", median(ours), median(theirs));
+        let mut ratios: Vec<f64> = ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs).collect();
+        ratios.sort_by(f64::total_cmp);
+        let (lowest, highest) = (ratios[0], ratios[ROUNDS - 1]);
+        let (ours, theirs, ratio) = (median(ours), median(theirs), median(ratios));
+        println!("| {clients} | {ours:.0} | {theirs:.0} | {ratio:.2} | {lowest:.2} to {highest:.2} |");
     }
 }

@@ -9,8 +9,7 @@ use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, Raft};
 use serde::de::DeserializeOwned;
@@ -30,6 +29,16 @@ enum Call {
     Appends,
     Vote(VoteRequest<Types>),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, u64),
+}
+
+/// Converts a result to the form that serde supports. That drops the hint about conflicting entries, which
+/// never occur here.
+fn to_wire(result: AppendResult<Types>) -> StreamAppendResult<Types> {
+    result.map_err(Into::into)
+}
+
+fn from_wire(result: StreamAppendResult<Types>) -> AppendResult<Types> {
+    result.map_err(Into::into)
 }
 
 fn split(socket: TcpStream) -> io::Result<(Reader, OwnedWriteHalf)> {
@@ -71,11 +80,11 @@ async fn answer(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let (mut from, mut to) = split(socket)?;
     match receive(&mut from).await? {
-        Call::Append(request) => send(&mut to, node.append_entries(request).await?).await?,
+        Call::Append(request) => send(&mut to, to_wire(node.append_entries(request).await?)).await?,
         Call::Appends => {
             let mut replies = pin!(node.stream_append(receive_all(from)));
             while let Some(reply) = replies.next().await {
-                send(&mut to, reply?).await?;
+                send(&mut to, to_wire(reply?)).await?;
             }
         }
         Call::Vote(request) => send(&mut to, node.vote(request).await?).await?,
@@ -122,15 +131,15 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        Ok(self.call(Call::Append(request)).await?)
+    ) -> Rpc<AppendResult<Types>> {
+        Ok(from_wire(self.call(Call::Append(request)).await?))
     }
 
     fn stream_append<S>(
         &mut self,
         mut requests: S,
         _: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -143,7 +152,7 @@ impl RaftNetworkV2<Types> for Peer {
                 Ok(())
             });
             let failure = sending.filter_map(|sent: Rpc<()>| async { sent.err().map(Err) });
-            Ok(stream::select(failure, receive_all(from).map(Ok)).boxed())
+            Ok(stream::select(failure, receive_all(from).map(from_wire).map(Ok)).boxed())
         })
     }
 
