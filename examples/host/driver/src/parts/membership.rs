@@ -242,7 +242,9 @@ pub(crate) fn add_identities(change: &mut AddressBook, me: NodeId, roster: &Rost
     }
     for member in roster.members() {
         let is_new = |found: &Uid| book.directory(member) != Some(*found) && !book.retired.contains(found);
-        if let Some(directory) = peers.directory(member).filter(is_new) {
+        // The last directory of a node that has disconnected may be older than the recorded one.
+        let may_record = member == me || peers.is_connected(member) || book.directory(member).is_none();
+        if let Some(directory) = peers.directory(member).filter(|found| may_record && is_new(found)) {
             // raft-core protects the cluster from what the old one had promised.
             change.renewed.insert(member.get());
             change.directories.insert(member.get(), directory);

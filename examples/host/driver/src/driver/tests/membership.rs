@@ -159,3 +159,23 @@ fn a_version_of_commands_counts_once_all_members_know_it() {
     let refused = cluster.result_of(outcome).unwrap_err().to_string();
     assert!(refused.contains("node 4 runs an earlier version"), "{refused}");
 }
+
+#[test]
+fn a_leader_replaces_a_recorded_directory_only_with_that_of_a_connected_node() {
+    let (mut cluster, [leader, next, absent]) = led(three(CURRENT));
+    let recorded = |it: &mut Cluster| it.driver(next).roster.book().directory(id(absent));
+    let (current, unrecorded) = (recorded(&mut cluster), Uid(99));
+    // The next leader has last seen the node with a directory that was lost before any leader recorded it.
+    cluster.partition(next, absent);
+    cluster.partition(absent, next);
+    cluster.run(1);
+    cluster.driver(next).on_connected(id(absent), unrecorded);
+    cluster.driver(next).on_disconnected(id(absent));
+    let transfer = cluster.transfer(leader, Some(next));
+    cluster.result_of(transfer).unwrap();
+    cluster.run(3 * SECOND);
+    assert_eq!(recorded(&mut cluster), current);
+
+    cluster.driver(next).on_connected(id(absent), unrecorded);
+    cluster.until(|it| recorded(it) == Some(unrecorded));
+}
