@@ -24,7 +24,8 @@ struct Forwarding {
     store: Store,
     node: RawNode<MemoryStorage>,
     commands: BTreeSet<Bytes>,
-    writes: BTreeMap<Bytes, u64>,
+    /// The command of each request that waits, and the ticks until it times out.
+    writes: BTreeMap<u64, (Bytes, u32)>,
     reads: Pending<u64>,
 }
 
@@ -72,12 +73,21 @@ impl EventLoop for Forwarding {
 
     fn handle(&mut self, input: Input) -> Outcome {
         match input {
-            Input::Tick => self.node.tick(),
+            Input::Tick => {
+                self.node.tick();
+                self.writes.retain(|request, (_, ticks)| {
+                    *ticks -= 1;
+                    if *ticks == 0 {
+                        self.io.reply(*request, Reply::Unknown);
+                    }
+                    *ticks > 0
+                });
+            }
             Input::Message(message) => {
                 self.node.step(message).or_else(|it| if it.is_fatal() { Err(it) } else { Ok(()) })?;
             }
             Input::Write(request, command) => match self.node.propose(command.clone()) {
-                Ok(_) => _ = self.writes.insert(command, request),
+                Ok(_) => _ = self.writes.insert(request, (command, 30)),
                 Err(_) => self.io.reply(request, Reply::Failed),
             },
             Input::Read(request) => self.reads.read(&mut self.node, ReadMode::Quorum, request),
@@ -99,7 +109,9 @@ impl EventLoop for Forwarding {
             for entry in &ready.committed_entries {
                 let Some(command) = entry.data() else { continue };
                 self.commands.insert(command.clone());
-                if let Some(request) = self.writes.remove(command) {
+                let done = self.writes.iter().filter(|(_, (it, _))| it == command);
+                for request in Vec::from_iter(done.map(|(request, _)| *request)) {
+                    self.writes.remove(&request);
                     ANSWERED_FIRST.set(ANSWERED_FIRST.get() + u32::from(entry.index > LEADERS_COMMIT.get()));
                     self.io.reply(request, Reply::Written);
                 }
