@@ -165,6 +165,16 @@ fn a_share_is_granted_only_to_a_node_that_keeps_up_and_has_the_time() {
 }
 
 #[test]
+fn under_overload_a_share_needs_a_margin_behind_a_long_backlog() {
+    let (mut meter, times) = (Meter::default(), times(JITTER));
+    let ahead = Ahead { writes: 1, share: 2, work: 4 * MAX_LAG };
+    assert!(meter.admits(ahead, ahead.work, times, Duration::ZERO));
+    meter.on_timeout(TIMEOUT, Duration::ZERO, Duration::ZERO);
+    assert!(!meter.admits(ahead, ahead.work + MAX_LAG, times, Duration::ZERO));
+    assert!(meter.admits(ahead, 2 * ahead.work, times, Duration::ZERO));
+}
+
+#[test]
 fn writes_are_shed_only_after_one_has_run_out_of_time() {
     let (mut meter, second) = (Meter::default(), Duration::from_secs(1));
     assert!(!meter.sheds(9 * second, second));

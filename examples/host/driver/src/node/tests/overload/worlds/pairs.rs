@@ -15,7 +15,7 @@ const TRADES: &[Trade] = &[
         reason: "the writes of a pool wait and succeed again, instead of being refused early",
     },
     Trade {
-        kinds: &["overload", "lasting overload", "unequal machines"],
+        kinds: &["overload", "lasting overload"],
         costs: &["p99 of late writes"],
         reason: "a node probes whether its overload is over",
     },
