@@ -23,7 +23,8 @@ use std::time::Duration;
 /// An operator who moves leadership away from a node may be about to stop it. So
 /// [for a while](LeaderPolicy::respect_transfer_for), the rules above choose any other voter first. They
 /// choose that node only if the group can't work otherwise: in the first three cases, or if the leader's
-/// state machine is 10 s behind. An election or another requested transfer can still choose that node.
+/// state machine is 10 s behind, or has that much work. An election or another requested transfer can still
+/// choose that node.
 ///
 /// Leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
 /// without a target, after the leader's removal, and when a lost leader is replaced early.

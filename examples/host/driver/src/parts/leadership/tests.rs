@@ -256,6 +256,20 @@ fn a_drained_node_leads_again_only_if_the_group_cannot_work_otherwise() {
 }
 
 #[test]
+fn a_long_replay_returns_leadership_to_a_drained_node_as_soon_as_to_any_other() {
+    for (seconds_of_work, leader) in [(8, 1), (40, 0)] {
+        let mut model = drained();
+        model.nodes[2].report.catching_up = true;
+        model.run(2);
+        let report = &mut model.nodes[1].report;
+        (report.lagging, report.commit) = (true, Index::new(2));
+        report.command_cost = Some(Duration::from_secs(seconds_of_work));
+        model.run(3);
+        assert_eq!(model.leader, leader, "{seconds_of_work} s");
+    }
+}
+
+#[test]
 fn a_drained_node_counts_again_after_its_restart() {
     let mut model = drained();
     model.nodes[0].report.requested_term = Term::ZERO;
