@@ -202,7 +202,7 @@ async fn a_slow_backup_delays_no_write_and_a_cancelled_one_leaves_no_file() {
     stop([node]).await;
 }
 
-/// Each sample is a backup of `fill::<InMemory>`. Keep them unchanged, and add one for each new format.
+/// Each sample is a backup of `fill::<InMemory>`. Keep them unchanged, and add one for each release.
 #[tokio::test]
 async fn a_stored_backup_of_each_format_is_restored() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/backups").read_dir().unwrap();
