@@ -28,12 +28,10 @@ pub struct Store {
     recorder: SharedRecorder,
     name: Arc<str>,
     inode: Inode,
-    /// Whether opening, and a synced batch without effect, flush the store.
-    is_eager: bool,
 }
 
 impl Store {
-    pub(crate) fn open(shared: &SharedRecorder, name: &str, is_eager: bool) -> io::Result<Store> {
+    pub(crate) fn open(shared: &SharedRecorder, name: &str) -> io::Result<Store> {
         let mut recorder = shared.lock();
         let inode = recorder.find(name).unwrap_or_else(|_| recorder.files.create(name, true));
         if !recorder.stores.contains_key(&inode) {
@@ -43,12 +41,9 @@ impl Store {
             {
                 return Err(io::Error::other(format!("the file {name:?} isn't a store: use another name")));
             }
-            if is_eager {
-                recorder.sync(inode)?;
-            }
             recorder.stores.insert(inode, pairs);
         }
-        Ok(Store { recorder: shared.clone(), name: name.into(), inode, is_eager })
+        Ok(Store { recorder: shared.clone(), name: name.into(), inode })
     }
 
     /// Returns the value of a key.
@@ -78,7 +73,7 @@ impl Store {
         batch: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
         sync: bool,
     ) -> io::Result<()> {
-        let (mut log, mut has_effect) = (Vec::new(), self.is_eager);
+        let (mut log, mut has_effect) = (Vec::new(), false);
         for (key, value) in batch {
             has_effect = has_effect || value.is_some() || self.get(&key).is_some();
             encode(&key, value.as_deref(), &mut log);

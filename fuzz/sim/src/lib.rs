@@ -12,9 +12,9 @@
 //!
 //! # The simulator
 //!
-//! A simulation runs real [`RawNode`](raft_core::RawNode)s on a simulated [`network`] with simulated
-//! [`disk`]s, clocks and clients. It is deterministic: the same `u64` seed always gives the same run. After
-//! every event, the [`oracle`] checks every [`Invariant`](invariant::Invariant). At the end, the simulator
+//! A simulation runs real [`RawNode`](raft_core::RawNode)s on a simulated network with simulated
+//! disks, clocks and clients. It is deterministic: the same `u64` seed always gives the same run. After
+//! every event, an oracle checks every [`Invariant`](invariant::Invariant). At the end, the simulator
 //! checks liveness: the cluster must make progress with only a bare majority healthy, and again with all
 //! nodes healthy.
 //!
@@ -109,27 +109,38 @@
 //! as well, use the module [`program`]. The chapters on testing and fuzzing in raft-core's guide show both.
 
 mod cancel;
-pub mod choices;
-pub mod cluster;
-pub mod coverage;
-pub mod disk;
-pub mod explore;
 pub mod invariant;
-pub mod machine;
-pub mod network;
-pub mod oracle;
 pub mod parts;
 pub mod program;
 pub mod simulation;
-pub mod steps;
 pub mod storage_suite;
+
+// The simulator's own parts, which this repository's tools and tests share.
+#[doc(hidden)]
+pub mod choices;
+#[doc(hidden)]
+pub mod cluster;
+#[doc(hidden)]
+pub mod coverage;
+#[doc(hidden)]
+pub mod disk;
+#[doc(hidden)]
+pub mod explore;
+#[doc(hidden)]
+pub mod machine;
+#[doc(hidden)]
+pub mod network;
+#[doc(hidden)]
+pub mod oracle;
+#[doc(hidden)]
+pub mod steps;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod violation;
 
-#[doc(inline)]
-pub use raft_kit::{hash, members};
 #[doc(hidden)]
-pub use raft_kit::{last_panic, quietly, random};
+pub use raft_kit::{hash, last_panic, members, quietly, random};
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};
 
 /// The chapter of raft-core's guide whose example needs this crate.

@@ -57,7 +57,7 @@ impl History {
     }
 
     /// Returns whether a change that leads to `next` changes the electorate. Adding another voter again ends
-    /// the fallback to the previous voters, because nodes of 0.1.2 take that voter for the newest.
+    /// the fallback to the previous voters. This rule is part of the protocol: all nodes must agree on it.
     pub(crate) fn is_changed_by(&self, change: &ConfChangeV2, next: &Configuration) -> bool {
         let mut added = change.changes.iter().filter(|step| step.kind == ConfChangeKind::AddVoter);
         next.voters != self.present.voters

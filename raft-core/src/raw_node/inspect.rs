@@ -12,8 +12,6 @@ use crate::storage::Storage;
 
 /// Answers questions about a node. [`RawNode::inspect`](crate::RawNode::inspect) returns it.
 ///
-/// New versions report new facts here, because a new field of [`Status`](crate::Status) would break programs.
-///
 /// The explanations are for operators: each `Why…` type displays as a short sentence.
 ///
 /// ```

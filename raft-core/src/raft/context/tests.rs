@@ -1,4 +1,4 @@
-//! Pins the bytes of contexts, which nodes of earlier releases read.
+//! Pins the bytes of contexts, which must stay the same through a rolling upgrade.
 
 use std::vec::Vec;
 
