@@ -145,8 +145,10 @@ fn redb(path: &Path, batch: u64, two_phases: bool) -> Outcome<Vec<Duration>> {
 fn open(path: &Path) -> Outcome<Disk> {
     let node = NodeId::new(1).ok_or("zero")?;
     let identity = Identity { node, cluster: "measured".to_owned() };
-    let bootstrap = ConfState::of_voters([node]);
-    Ok(Disk::open(path, &identity, Options { bootstrap, ..Options::default() })?)
+    if !Disk::exists(path) {
+        Disk::bootstrap(path, &identity, ConfState::of_voters([node]))?;
+    }
+    Ok(Disk::open(path, &identity, Options::default())?)
 }
 
 fn ours(path: &Path, size: u64) -> Outcome<Vec<Duration>> {

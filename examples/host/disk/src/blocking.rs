@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raft_core::{InitialState, RawNode, Ready, Storage, StorageError};
-use raft_proto::{Entries, Index, NodeId, Snapshot, SnapshotMetadata, Term};
+use raft_proto::{ConfState, Entries, Index, NodeId, Snapshot, SnapshotMetadata, Term};
 
 use super::snapshot::{SnapshotDescriptor, SnapshotError};
 use super::{Disk, DiskError, Identity, Options, WriteBatch};
@@ -30,9 +30,9 @@ const MAX_LAG: u64 = 1_000_000;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let (dir, id, seed) = (tempfile::tempdir()?, NodeId::try_from(1)?, 42);
 /// let identity = Identity { node: id, cluster: "journal".to_owned() };
-/// let new_cluster = Options { bootstrap: ConfState::of_voters([id]), ..Options::default() };
-/// let storage = DiskStorage::open(&dir, &identity, new_cluster)?;
+/// DiskStorage::bootstrap(&dir, &identity, ConfState::of_voters([id]))?; // Only once for each cluster.
 ///
+/// let storage = DiskStorage::open(&dir, &identity, Options::default())?;
 /// let state = storage.read_snapshot()?.map(|snapshot| snapshot.data).unwrap_or_default();
 /// let config = Config { applied: storage.snapshot_index(), ..Config::new(id, seed) };
 /// let mut node = RawNode::builder(config).start(storage)?;
@@ -51,16 +51,42 @@ const MAX_LAG: u64 = 1_000_000;
 pub struct DiskStorage(Disk);
 
 impl DiskStorage {
-    /// Opens a data directory and recovers from any crash, or creates the directory.
+    /// Prepares the data directory for a new cluster. Call this **once on each initial member**, with the
+    /// same `members`, and then [`open`](DiskStorage::open) at every start. A node that you add later, or
+    /// that has lost its disk, only opens. If a crash interrupts the call, repeat it.
     ///
-    /// **Set [`Options::bootstrap`] only when the operator creates the cluster**, because a lost disk looks
-    /// like a new one, and so does a node that waits to be added. A directory that has members or entries
-    /// ignores it.
+    /// Make this a command that an operator runs. **Never call it because the directory is empty**, or from a
+    /// boot script: it contacts no other node, so after lost disks it could create a second cluster.
+    ///
+    /// # Errors
+    /// Returns [`DiskError::AlreadyBootstrapped`] if the directory has members or entries,
+    /// [`DiskError::InitialMembers`] if `members` lacks a voter or this node, and the errors of `open`.
+    pub fn bootstrap(
+        dir: impl AsRef<Path>,
+        identity: &Identity,
+        members: ConfState,
+    ) -> Result<(), DiskError> {
+        Disk::bootstrap(dir, identity, members)
+    }
+
+    /// Opens a data directory and recovers from any crash, or creates the directory. A node whose directory
+    /// wasn't [bootstrapped](DiskStorage::bootstrap) has no members, and waits for a leader.
     ///
     /// # Errors
     /// Returns the errors of [`Disk::open`].
     pub fn open(dir: impl AsRef<Path>, identity: &Identity, options: Options) -> Result<Self, DiskError> {
         Disk::open(dir, identity, options).map(DiskStorage)
+    }
+
+    /// Runs [`bootstrap`](DiskStorage::bootstrap) on the files of the test kit. Call it in your
+    /// `EventLoop::start` if `io.is_new_cluster()`. Requires the feature `simulation`.
+    ///
+    /// # Errors
+    /// Returns the errors of `bootstrap`.
+    #[cfg(feature = "simulation")]
+    pub fn bootstrap_simulated(io: &raft_kit::Io, members: ConfState) -> Result<(), DiskError> {
+        let identity = simulated_identity(io);
+        Disk::bootstrap_with(|| super::DataDir::simulated(io.clone(), &identity), &identity, members)
     }
 
     /// Opens the storage on the files of the test kit, in your `EventLoop::start`. Requires the feature
@@ -80,7 +106,7 @@ impl DiskStorage {
             log_file_bytes: options.log_file_bytes.min(1 << 10),
             ..options
         };
-        let identity = Identity { node: io.id(), cluster: "simulated".to_owned() };
+        let identity = simulated_identity(io);
         let opened = super::DataDir::simulated(io.clone(), &identity)?;
         Disk::start(opened, &identity, &options).map(DiskStorage)
     }
@@ -158,6 +184,11 @@ impl DiskStorage {
         read.map_err(|error| self.0.snapshots.explain(stored, error))?;
         Ok(Snapshot { metadata: stored.metadata.clone(), data: state.into() })
     }
+}
+
+#[cfg(feature = "simulation")]
+fn simulated_identity(io: &raft_kit::Io) -> Identity {
+    Identity { node: io.id(), cluster: "simulated".to_owned() }
 }
 
 impl Storage for DiskStorage {

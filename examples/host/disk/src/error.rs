@@ -74,6 +74,21 @@ pub enum DiskError {
         /// The cluster of the node that tried to open it.
         expected: String,
     },
+    /// A bootstrap was refused, because the directory has members or entries, or had some before a repair.
+    /// Its data is unchanged.
+    AlreadyBootstrapped {
+        /// The data directory.
+        dir: PathBuf,
+        /// The stored voters, if they differ from the requested ones and the log is still empty.
+        other_voters: Option<Vec<NodeId>>,
+    },
+    /// A bootstrap was refused, because its members lack a voter or this node. Nothing was written.
+    InitialMembers {
+        /// The node that tried to bootstrap.
+        node: NodeId,
+        /// The requested voters.
+        voters: Vec<NodeId>,
+    },
     /// The directory has a format that this program doesn't support.
     UnknownFormat {
         /// The data directory.
@@ -291,6 +306,24 @@ impl fmt::Display for DiskError {
                 "{} belongs to a node of the cluster \"{found}\", not of \"{expected}\"",
                 dir.display()
             ),
+            DiskError::AlreadyBootstrapped { dir, other_voters } => {
+                write!(f, "can't bootstrap a cluster: {} belongs to one already", dir.display())?;
+                match other_voters {
+                    None => f.write_str(". Just start this node"),
+                    Some(voters) => write!(
+                        f,
+                        ", with the voters {:?}. If that list is wrong and no node has served a write, \
+                         delete the directory on each node and bootstrap again",
+                        numbers(voters)
+                    ),
+                }
+            }
+            DiskError::InitialMembers { node, voters } => write!(
+                f,
+                "can't bootstrap a cluster with the voters {:?} on node {node}: list the same members, \
+                 including this node, on each of them. A node that joins a cluster needs no bootstrap",
+                numbers(voters)
+            ),
             DiskError::UnknownFormat { dir, found, supported } => {
                 write!(
                     f,
@@ -334,6 +367,10 @@ impl fmt::Display for DiskError {
             }
         }
     }
+}
+
+fn numbers(nodes: &[NodeId]) -> Vec<u64> {
+    nodes.iter().map(|node| node.get()).collect()
 }
 
 impl fmt::Display for Corruption {
@@ -397,6 +434,10 @@ impl std::error::Error for DiskError {
             DiskError::Refused(refusal) => Some(refusal),
             #[cfg(feature = "simulation")]
             DiskError::CompactBeforeAdvance { .. } => Some(&raft_kit::Duty::ProvideSnapshot),
+            #[cfg(feature = "simulation")]
+            DiskError::AlreadyBootstrapped { .. } | DiskError::InitialMembers { .. } => {
+                Some(&raft_kit::Duty::BootstrapOnce)
+            }
             _ => None,
         }
     }

@@ -1,7 +1,8 @@
 //! A node's data directory: a write-ahead log with the entries and the hard state, and snapshots.
 //!
-//! For your own loop around a `RawNode`, open a [`DiskStorage`] with an [`Identity`] and [`Options`].
-//! raft-driver's example `journal` is the template to copy.
+//! For your own loop around a `RawNode`, open a [`DiskStorage`] with an [`Identity`] and [`Options`]. To
+//! create a cluster, first [bootstrap](DiskStorage::bootstrap) each initial voter. raft-driver's example
+//! `journal` is the template to copy.
 //!
 //! ```text
 //! IDENTITY        the node and cluster that own the directory; written last when it is created
@@ -145,8 +146,39 @@ impl Disk {
         self.reader.uid()
     }
 
-    /// Opens the data directory, or creates it. Verifies everything except the content of the snapshot, which
-    /// is verified when the state machine is restored from it ([`SnapshotStore::open`]).
+    /// Stores the initial members of a new cluster, like [`DiskStorage::bootstrap`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`DiskStorage::bootstrap`].
+    pub fn bootstrap(
+        dir: impl AsRef<Path>,
+        identity: &Identity,
+        members: ConfState,
+    ) -> Result<(), DiskError> {
+        Disk::bootstrap_with(|| DataDir::open(dir.as_ref(), identity), identity, members)
+    }
+
+    fn bootstrap_with(
+        open: impl FnOnce() -> Result<(DataDir, Age), DiskError>,
+        identity: &Identity,
+        members: ConfState,
+    ) -> Result<(), DiskError> {
+        let node = identity.node;
+        if members.voters.is_empty() || !members.voters.iter().chain(&members.learners).any(|it| *it == node)
+        {
+            return Err(DiskError::InitialMembers { node, voters: members.voters });
+        }
+        match open()? {
+            // A repair leaves only the manifest, which may show that the cluster has begun.
+            (data_dir, Age::New) if !data_dir.volume.has(MANIFEST) => {
+                make(&Arc::new(data_dir), identity, members)
+            }
+            opened => Disk::start(opened, identity, &Options::default())?.writer.bootstrap(members),
+        }
+    }
+
+    /// Opens the data directory, or creates one without members. Verifies everything except the content of
+    /// the snapshot, which is verified when the state machine is restored from it ([`SnapshotStore::open`]).
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the directory belongs to another node, is in use, has another format or is
@@ -161,16 +193,11 @@ impl Disk {
         options: &Options,
     ) -> Result<Disk, DiskError> {
         let data_dir = Arc::new(data_dir);
-        let files: Arc<dyn Files> = Arc::clone(&data_dir) as Arc<dyn Files>;
         if age == Age::New {
-            make(&data_dir, &files, identity, options)?;
+            make(&data_dir, identity, ConfState::default())?;
         }
-        let voters = initial_voters(&data_dir, options);
-        let mut disk = Disk::verified(data_dir, files, options)?;
-        if voters != ConfState::default() {
-            disk.writer.bootstrap(voters)?;
-        }
-        Ok(disk)
+        let files: Arc<dyn Files> = Arc::clone(&data_dir) as Arc<dyn Files>;
+        Disk::verified(data_dir, files, options)
     }
 
     /// Reads the latest snapshot of each group, to find damage before a state machine is restored.
@@ -286,22 +313,13 @@ impl Disk {
 
 /// Creates the files of a new data directory. The identity is written last; until then the directory counts
 /// as new.
-fn make(
-    data_dir: &Arc<DataDir>,
-    files: &Arc<dyn Files>,
-    identity: &Identity,
-    options: &Options,
-) -> Result<(), DiskError> {
+fn make(data_dir: &Arc<DataDir>, identity: &Identity, members: ConfState) -> Result<(), DiskError> {
+    let files = &(Arc::clone(data_dir) as Arc<dyn Files>);
     refuse_orphans(data_dir, files)?;
-    let state = State { bootstrap: initial_voters(data_dir, options), ..State::default() };
+    let state = State { bootstrap: members, ..State::default() };
     Wal::create(files, data_dir, &[Part { group: GroupId::FIRST, state: &state, batches: &[] }])?;
     data_dir.write_whole(ACKNOWLEDGED, &LastWrite::content(1))?;
     data_dir.claim(identity)
-}
-
-/// Returns the voters to bootstrap with, unless a manifest shows that the cluster has begun already.
-fn initial_voters(data_dir: &DataDir, options: &Options) -> ConfState {
-    if data_dir.volume.has(MANIFEST) { ConfState::default() } else { options.bootstrap.clone() }
 }
 
 /// Refuses a directory that has lost its identity, so that it isn't taken for a new one. A log without an

@@ -1,16 +1,8 @@
 //! The settings of a data directory.
 
-use raft_proto::ConfState;
-
 /// Settings for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The initial members of a new cluster, or none for a node that joins a running one. It takes effect
-    /// until the directory has members or entries, also at a later start.
-    ///
-    /// **Leave it empty at every start of a joining node**, not only at the first. If the node restarts with
-    /// members here before a leader has added it, it begins a cluster of its own, whose writes are lost.
-    pub bootstrap: ConfState,
     /// The number of entries to keep in the log before this node's own snapshot, so that a slightly lagging
     /// follower needs no snapshot. Default 1,000.
     pub keep_entries: u64,
@@ -28,7 +20,6 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Options {
         Options {
-            bootstrap: ConfState::default(),
             keep_entries: 1_000,
             cache_bytes: 16 << 20,
             log_file_bytes: 16 << 20,

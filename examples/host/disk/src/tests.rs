@@ -2,6 +2,7 @@
 //! disk that fails and loses power.
 
 mod blocking;
+mod bootstrap;
 mod crash;
 mod damage;
 mod faults;
@@ -52,22 +53,27 @@ fn members() -> ConfState {
 
 /// Returns small limits, so that the tests cover compaction, reads from disk, and several files.
 fn options() -> Options {
-    Options {
-        bootstrap: members(),
-        log_file_bytes: FILE_BYTES,
-        cache_bytes: 0,
-        keep_entries: 4,
-        ..Options::default()
-    }
+    Options { log_file_bytes: FILE_BYTES, cache_bytes: 0, keep_entries: 4, ..Options::default() }
 }
 
 fn open(dir: &Path) -> Result<Disk, DiskError> {
     Disk::open(dir, &identity(), options())
 }
 
+fn bootstrap(dir: &Path) -> Result<(), DiskError> {
+    Disk::bootstrap(dir, &identity(), members())
+}
+
+/// Creates the data directory of an initial voter.
+fn bootstrapped() -> TempDir {
+    let dir = scratch();
+    bootstrap(dir.path()).unwrap();
+    dir
+}
+
 /// Creates a data directory, and writes these batches one by one.
 fn written(batches: &[WriteBatch]) -> (TempDir, Disk) {
-    let dir = scratch();
+    let dir = bootstrapped();
     let mut disk = open(dir.path()).unwrap();
     batches.chunks(1).for_each(|batch| disk.writer.write(batch, true).unwrap());
     (dir, disk)

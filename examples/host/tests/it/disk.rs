@@ -22,8 +22,9 @@ fn members() -> ConfState {
     ConfState::of_voters([node(1), node(2), node(3)])
 }
 
-pub(crate) fn open(dir: &Path) -> Result<Disk, DiskError> {
-    Disk::open(dir, &identity(), Options { bootstrap: members(), ..Options::default() })
+fn create(dir: &Path) -> Result<Disk, DiskError> {
+    Disk::bootstrap(dir, &identity(), members())?;
+    Disk::open(dir, &identity(), Options::default())
 }
 
 pub(crate) fn appended(term: u64, range: std::ops::RangeInclusive<u64>, commit: u64) -> WriteBatch {
@@ -53,7 +54,7 @@ fn error_of(state: &[u8], damage: impl FnOnce(&Path)) -> String {
     let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
     settings.cluster = identity().cluster;
     settings.log = slog::Logger::root(slog::Discard, slog::o!());
-    let mut disk = open(dir.path()).unwrap();
+    let mut disk = create(dir.path()).unwrap();
     let snapshot = make_snapshot(&disk.snapshots, at(1, 5), state);
     disk.writer.write(&[WriteBatch { snapshot: Some(snapshot), ..WriteBatch::default() }], true).unwrap();
     drop(disk);

@@ -288,19 +288,21 @@ fn move_machine(path: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use raft_proto::{ConfState, NodeId};
+    use raft_proto::NodeId;
 
     use super::*;
     use crate::{Disk, Identity, Options};
 
     fn open(dir: &Path) -> Result<Disk, DiskError> {
-        let node = NodeId::new(1).unwrap();
-        let options = Options { bootstrap: ConfState::of_voters([node]), ..Options::default() };
-        Disk::open(dir, &Identity { node, cluster: "one".to_owned() }, options)
+        Disk::open(
+            dir,
+            &Identity { node: NodeId::new(1).unwrap(), cluster: "one".to_owned() },
+            Options::default(),
+        )
     }
 
     #[test]
-    fn an_interrupted_repair_continues_and_never_bootstraps() {
+    fn an_interrupted_repair_continues() {
         let names = [IDENTITY, ACKNOWLEDGED, "log-1"];
         for moved in 0..1 << names.len() {
             let root = tempfile::tempdir().unwrap();
@@ -321,7 +323,7 @@ mod tests {
             assert_eq!(open(&aside).unwrap().uid(), old);
             assert_eq!(fs::read(aside.join("machine/db")).unwrap(), b"rows");
             let new = open(&dir).unwrap();
-            assert!(new.uid() != old && new.reader.initial_state().1.voters.is_empty());
+            assert!(new.uid() != old);
             assert!(matches!(Marks::of(&dir).set_aside(), SetAside { count: 1, bytes: 4_096.. }));
         }
     }

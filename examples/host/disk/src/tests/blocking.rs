@@ -10,8 +10,8 @@ use super::*;
 type Node = RawNode<DiskStorage>;
 
 fn start(dir: &TempDir, voters: &[u64]) -> Node {
-    let bootstrap = ConfState::of_voters(voters.iter().copied().map(id));
-    let storage = DiskStorage::open(dir, &identity(), Options { bootstrap, ..options() }).unwrap();
+    DiskStorage::bootstrap(dir, &identity(), ConfState::of_voters(voters.iter().copied().map(id))).unwrap();
+    let storage = DiskStorage::open(dir, &identity(), options()).unwrap();
     let config =
         Config { applied: storage.snapshot_index(), max_committed_bytes: 50, ..Config::new(id(1), 1) };
     RawNode::builder(config).start(storage).unwrap()
@@ -80,12 +80,4 @@ fn a_timer_may_compact_just_after_the_leaders_snapshot_has_arrived() {
         work(&mut node);
         assert_eq!(node.storage().read_snapshot().unwrap(), Some(snapshot));
     }
-}
-
-#[test]
-fn a_late_bootstrap_takes_effect_until_the_directory_has_members() {
-    let dir = scratch();
-    let voters =
-        [&[][..], &[], &[1], &[1, 2, 3], &[]].map(|it| start(&dir, it).inspect().conf_state().voters.len());
-    assert_eq!(voters, [0, 0, 1, 1, 1]);
 }

@@ -27,6 +27,7 @@ fn child() {
 #[test]
 fn acknowledged_writes_survive_a_kill_at_any_moment() {
     let (dir, (_safe, mut twin)) = (tempfile::tempdir().unwrap(), written(&[]));
+    bootstrap(dir.path()).unwrap();
     let (mut model, mut delays) = (Model::default(), Rng::with_seed(1));
     for seed in 0..25 {
         let mut child = Command::new(std::env::current_exe().unwrap())

@@ -110,7 +110,7 @@ impl Model {
 fn the_directory_behaves_like_the_model() {
     for seed in 0..cases::of(40) {
         println!("seed {seed}");
-        let (dir, mut random) = (scratch(), Rng::with_seed(seed));
+        let (dir, mut random) = (bootstrapped(), Rng::with_seed(seed));
         let open = || Disk::open(&dir, &identity(), Options { cache_bytes: 1_000, ..options() }).unwrap();
         let (mut disk, mut model) = (open(), Model::default());
         for step in 0..24 {

@@ -102,8 +102,7 @@ fn an_incompletely_created_directory_is_created_again() {
     for present in
         [&["LOCK"][..], &["LOCK", "log-1.tmp"], &["LOCK", "log-1"], &["LOCK", "log-1", "ACKNOWLEDGED"]]
     {
-        let whole = scratch();
-        drop(open(whole.path()).unwrap());
+        let whole = bootstrapped();
         let dir = scratch();
         for name in present {
             match *name {
@@ -112,7 +111,7 @@ fn an_incompletely_created_directory_is_created_again() {
             }
         }
         let disk = open(dir.path()).unwrap();
-        assert_eq!(disk.reader.initial_state(), (HardState::default(), members()));
+        assert_eq!(disk.reader.initial_state(), (HardState::default(), ConfState::default()));
     }
 }
 

@@ -15,14 +15,16 @@ impl EventLoop for Simulated {
     const SESSIONS: bool = false;
 
     fn start(io: Io) -> Result<Self> {
-        let voters = if io.is_new_cluster() { io.initial_voters() } else { Vec::new() };
-        let options = Options { bootstrap: ConfState::of_voters(voters), ..Options::default() };
+        if io.is_new_cluster() {
+            DiskStorage::bootstrap_simulated(&io, ConfState::of_voters(io.initial_voters()))?;
+        }
+        let disk = DiskStorage::simulated(&io, Options::default())?;
         let mut config = Config::new(io.id(), io.seed());
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
         // Only some nodes have a timeout, because it hides a request that the server has forgotten.
         let limits = Limits { snapshot_every: 8, timeout: if io.seed() % 4 == 1 { 5 } else { u64::MAX } };
-        Ok(Simulated(Server::start(config, DiskStorage::simulated(&io, options)?, limits)?, io))
+        Ok(Simulated(Server::start(config, disk, limits)?, io))
     }
 
     fn handle(&mut self, input: raft_kit::Input) -> Result<()> {

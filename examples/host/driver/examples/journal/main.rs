@@ -1,12 +1,13 @@
 //! A replicated journal on a bare `RawNode` and `DiskStorage`. `server.rs` has the event loop.
 //!
 //! ```console
-//! cargo run -p raft-driver --example journal -- data --bootstrap one two
-//! cargo run -p raft-driver --example journal -- data three
+//! cargo run -p raft-driver --example journal -- bootstrap data
+//! cargo run -p raft-driver --example journal -- start data one two
+//! cargo run -p raft-driver --example journal -- start data three
 //! ```
 //!
-//! Each run starts four nodes in subdirectories of `data`, appends the words and prints the journal. Three
-//! nodes bootstrap the cluster, and the fourth joins. A queue stands in for the network and the clock.
+//! `bootstrap` prepares three voters in subdirectories of `data`. `start` runs them and a fourth node that
+//! joins, appends the words and prints the journal. A queue stands in for the network and the clock.
 
 #[cfg(all(test, feature = "simulation"))]
 mod glue;
@@ -26,34 +27,48 @@ use server::{Input, Limits, Output, Result, Server};
 /// Low enough to see snapshot files. A real service takes a snapshot after thousands of entries.
 const LIMITS: Limits = Limits { snapshot_every: 4, timeout: 50 };
 const MAX_TICKS: usize = 1_000;
+const USAGE: &str = "usage: journal bootstrap DIRECTORY, or journal start DIRECTORY [WORD]...";
 
 fn main() -> Result<()> {
-    let (flags, args): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|arg| arg == "--bootstrap");
-    let (dir, words) = args.split_first().ok_or("usage: journal DIRECTORY [--bootstrap] [WORD]...")?;
-    print!("{}", Cluster::start(Path::new(dir), !flags.is_empty())?.append(words)?);
+    match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
+        [verb, dir] if verb == "bootstrap" => Cluster::bootstrap(Path::new(dir))?,
+        [verb, dir, words @ ..] if verb == "start" => {
+            print!("{}", Cluster::start(Path::new(dir))?.append(words)?)
+        }
+        _ => return Err(USAGE.into()),
+    }
     Ok(())
 }
 
-/// Starts a node. `initial_voters` must be empty unless the operator creates the cluster.
-fn start(dir: &Path, id: NodeId, initial_voters: Vec<NodeId>) -> Result<Server> {
-    let identity = Identity { node: id, cluster: "journal".to_owned() };
-    let options = Options { bootstrap: ConfState::of_voters(initial_voters), ..Options::default() };
+fn identity(id: NodeId) -> Identity {
+    Identity { node: id, cluster: "journal".to_owned() }
+}
+
+/// Prepares the directory of an initial voter. Only the operator's command calls this.
+fn bootstrap(dir: &Path, id: NodeId, voters: &[NodeId]) -> Result<()> {
+    Ok(DiskStorage::bootstrap(dir, &identity(id), ConfState::of_voters(voters.iter().copied()))?)
+}
+
+fn start(dir: &Path, id: NodeId) -> Result<Server> {
     let config = Config::new(id, RandomState::new().hash_one(id));
-    Server::start(config, DiskStorage::open(dir, &identity, options)?, LIMITS)
+    Server::start(config, DiskStorage::open(dir, &identity(id), Options::default())?, LIMITS)
 }
 
 struct Cluster(BTreeMap<NodeId, Server>);
 
 impl Cluster {
-    fn start(dir: &Path, is_new_cluster: bool) -> Result<Cluster> {
-        if !is_new_cluster && !dir.exists() {
-            return Err(format!("{} doesn't exist: create a cluster with --bootstrap", dir.display()).into());
+    fn bootstrap(dir: &Path) -> Result<()> {
+        let voters: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
+        voters.iter().try_for_each(|id| bootstrap(&dir.join(id.to_string()), *id, &voters))
+    }
+
+    fn start(dir: &Path) -> Result<Cluster> {
+        if !dir.exists() {
+            return Err(format!("{} doesn't exist: create a cluster with `bootstrap`", dir.display()).into());
         }
-        let (voters, learner) = ((1..=3).filter_map(NodeId::new), NodeId::try_from(4)?);
-        let mut cluster = Cluster(BTreeMap::new());
-        for id in voters.clone().chain([learner]) {
-            let initial = if is_new_cluster && id != learner { voters.clone().collect() } else { Vec::new() };
-            cluster.0.insert(id, start(&dir.join(id.to_string()), id, initial)?);
+        let (mut cluster, learner) = (Cluster(BTreeMap::new()), NodeId::try_from(4)?);
+        for id in (1..=4).filter_map(NodeId::new) {
+            cluster.0.insert(id, start(&dir.join(id.to_string()), id)?);
         }
         let leader = cluster.leader()?;
         if !cluster.0[&leader].node.membership().contains(learner) {
@@ -82,7 +97,7 @@ impl Cluster {
                 return Ok(*id);
             }
         }
-        Err("there is no leader: to create the cluster, add --bootstrap".into())
+        Err("there is no leader: create the cluster with `bootstrap`".into())
     }
 
     /// Delivers an input and all messages that it causes. Returns the result if it is a read.

@@ -6,6 +6,11 @@ use raft_disk::DiskError;
 
 use super::*;
 
+fn new_cluster(dir: &Path) -> Result<Cluster> {
+    Cluster::bootstrap(dir)?;
+    Cluster::start(dir)
+}
+
 #[cfg(feature = "simulation")]
 #[test]
 fn the_server_keeps_its_duties() {
@@ -17,9 +22,9 @@ fn the_server_keeps_its_duties() {
 #[test]
 fn the_journal_survives_a_restart_and_a_lost_disk() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    Cluster::start(dir.path(), true)?.append(&["a", "b", "c", "d", "e"].map(String::from))?;
+    new_cluster(dir.path())?.append(&["a", "b", "c", "d", "e"].map(String::from))?;
     fs::remove_dir_all(dir.path().join("2"))?;
-    let mut cluster = Cluster::start(dir.path(), false)?;
+    let mut cluster = Cluster::start(dir.path())?;
     assert_eq!(cluster.append(&["f".to_owned()])?, "a\nb\nc\nd\ne\nf\n");
     assert!(cluster.0.values().all(|server| server.journal == b"a\nb\nc\nd\ne\nf\n"));
     Ok(())
@@ -29,7 +34,7 @@ fn the_journal_survives_a_restart_and_a_lost_disk() -> Result<()> {
 fn a_damaged_snapshot_is_refused_and_replaced() -> Result<()> {
     use raft_core::{Index, Storage, StorageError};
     let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
-    let mut node = Cluster::start(dir.path(), true)?.0.remove(&id).unwrap().node;
+    let mut node = new_cluster(dir.path())?.0.remove(&id).unwrap().node;
     DiskStorage::compact(&mut node, b"state")?;
     let mut files = fs::read_dir(dir.path().join("1"))?.flatten();
     let path = files.find(|file| file.file_name().to_string_lossy().starts_with("snapshot-")).unwrap().path();
@@ -48,16 +53,19 @@ fn a_damaged_snapshot_is_refused_and_replaced() -> Result<()> {
 #[test]
 fn a_forgotten_bootstrap_can_be_added_but_not_changed() -> Result<()> {
     let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
-    assert!(Cluster::start(dir.path(), false).is_err());
-    assert_eq!(Cluster::start(dir.path(), true)?.append(&["a".to_owned()])?, "a\n");
-    assert_eq!(start(&dir.path().join("1"), id, vec![id])?.node.inspect().conf_state().voters.len(), 3);
+    assert!(Cluster::start(dir.path()).is_err());
+    assert_eq!(new_cluster(dir.path())?.append(&["a".to_owned()])?, "a\n");
+    let refusal = bootstrap(&dir.path().join("1"), id, &[id]).unwrap_err();
+    assert!(matches!(refusal.downcast_ref(), Some(DiskError::AlreadyBootstrapped { .. })), "{refusal}");
+    assert_eq!(start(&dir.path().join("1"), id)?.node.inspect().conf_state().voters.len(), 3);
     Ok(())
 }
 
 #[test]
 fn compact_is_refused_before_advance() -> Result<()> {
     let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
-    let (mut node, mut refusals) = (start(dir.path(), id, vec![id])?.node, 0);
+    bootstrap(dir.path(), id, &[id])?;
+    let (mut node, mut refusals) = (start(dir.path(), id)?.node, 0);
     node.campaign()?;
     while node.has_ready() {
         let ready = node.ready();
@@ -78,7 +86,7 @@ fn compact_is_refused_before_advance() -> Result<()> {
 #[test]
 fn a_leader_learns_that_a_peer_is_unreachable() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(dir.path(), true)?;
+    let mut cluster = new_cluster(dir.path())?;
     let leader = cluster.leader()?;
     cluster.deliver(leader, Input::Write(1, "a".into()))?;
     let peer = NodeId::try_from(leader.get() % 3 + 1)?;
@@ -92,7 +100,7 @@ fn a_leader_learns_that_a_peer_is_unreachable() -> Result<()> {
 #[test]
 fn requests_to_a_partitioned_leader_end() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(dir.path(), true)?;
+    let mut cluster = new_cluster(dir.path())?;
     let (leader, change) = (cluster.leader()?, ConfChangeV2::add_learner(NodeId::try_from(5)?));
     let (server, mut replies) = (cluster.0.get_mut(&leader).unwrap(), Vec::new());
     let requests = [Input::Change(1, change.clone()), Input::Change(2, change), Input::Write(3, "a".into())];

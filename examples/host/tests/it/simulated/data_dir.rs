@@ -31,11 +31,10 @@ fn empty() -> Result<TempDir, Failed> {
     Ok(if in_memory.is_dir() { tempfile::tempdir_in(in_memory) } else { tempfile::tempdir() }?)
 }
 
-fn open(dir: &Path, node: NodeId, bootstrap: ConfState) -> Result<Disk, Failed> {
+fn open(dir: &Path, node: NodeId) -> Result<Disk, Failed> {
     let identity = Identity { node, cluster: "simulated".to_owned() };
     // Small limits, so that the storage compacts its log and reads entries from disk.
     let options = Options {
-        bootstrap,
         keep_entries: node.get() - 1,
         cache_bytes: 100,
         log_file_bytes: 4_000,
@@ -49,7 +48,9 @@ impl DataDir {
     /// Creates the data directory of a new node, with these initial members.
     pub(crate) fn create(node: NodeId, bootstrap: &ConfState) -> Result<DataDir, Failed> {
         let dir = empty()?;
-        Ok(DataDir { disk: open(dir.path(), node, bootstrap.clone())?, node, dir })
+        let mut disk = open(dir.path(), node)?;
+        disk.writer.bootstrap(bootstrap.clone())?;
+        Ok(DataDir { disk, node, dir })
     }
 
     fn copied(&self) -> Result<TempDir, Failed> {
@@ -66,7 +67,7 @@ impl DataDir {
 
     /// Opens `dir` and continues there.
     fn restart_in(&mut self, dir: TempDir) -> Result<(), Failed> {
-        self.disk = open(dir.path(), self.node, ConfState::default())?;
+        self.disk = open(dir.path(), self.node)?;
         self.dir = dir;
         Ok(())
     }

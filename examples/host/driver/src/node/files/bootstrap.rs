@@ -61,17 +61,8 @@ impl Bootstrap {
         if settings.restored_copy.is_some() || settings.hosted.is_unlabelled_copy {
             return refused("a new directory is no restored copy: remove that setting".to_owned());
         }
-        let (disk, dir) = (open()?, settings.data_dir.display());
-        if let Some(stored) = unstarted_voters(&disk.reader).filter(|stored| *stored != voters.voters) {
-            let stored: Vec<u64> = stored.iter().map(|id| id.get()).collect();
-            return refused(format!(
-                "{dir} belongs to one already, with the voters {stored:?}. If that list is wrong and no node has \
-                 served a write, delete the directory on each node and bootstrap again"
-            ));
-        }
-        if !disk.writer.is_unused() {
-            return refused(format!("{dir} belongs to one already. Just start this node"));
-        }
+        let disk = open()?;
+        disk.writer.check_bootstrap(&voters).map_err(|refusal| StartError::Options(refusal.to_string()))?;
         Ok(Bootstrap { own, disk, voters })
     }
 
