@@ -10,7 +10,6 @@
 
 mod catalogue;
 mod child;
-mod cover;
 mod explorer;
 mod patch;
 mod report;
@@ -20,8 +19,7 @@ mod switched;
 
 pub use catalogue::{Mutant, Package, Severity, catalogue, listing};
 pub use child::{Finished, Limits, Stop, run_limited};
-pub use cover::{Catches, candidates, measure};
 pub use explorer::{Search, explore_all, searches};
 pub use report::{Trial, summary, table};
 pub use scratch::{Scratch, checks_out};
-pub use suite::{Suite, TestKind, Verdict, name_of};
+pub use suite::{Suite, TestKind, Verdict};

@@ -1,6 +1,5 @@
 //! The three independent kinds of tests that look for a fault.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +7,6 @@ use std::time::Duration;
 
 use super::Package;
 use super::child::{self, Finished, Limits, Stop};
-use raft_conformance::scripts;
 
 /// A kind of test that can notice a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,8 +72,6 @@ impl Verdict {
 /// The settings of a run.
 #[derive(Clone, Debug)]
 pub struct Suite {
-    /// The directories with the scripts.
-    pub scripts: Vec<PathBuf>,
     /// Time that the simulator has to find a fault.
     pub budget: Duration,
     /// Whether one failing test is enough.
@@ -107,7 +103,7 @@ impl Suite {
     ) -> Result<Verdict, String> {
         match kind {
             TestKind::Tests => self.run_tests(Package::Core, programs, output, stop),
-            TestKind::Scenarios => self.scenarios(programs, output, stop),
+            TestKind::Scenarios => Suite::scenarios(programs, output, stop),
             TestKind::Simulator => self.simulator(programs, output, stop),
         }
     }
@@ -127,11 +123,9 @@ impl Suite {
         tests(programs, self.first, limits, output, stop)
     }
 
-    fn scenarios(&self, programs: &[PathBuf], output: &Path, stop: &Stop) -> Result<Verdict, String> {
+    fn scenarios(programs: &[PathBuf], output: &Path, stop: &Stop) -> Result<Verdict, String> {
         let [scenario] = programs else { return Ok(Verdict::NotRun) };
-        let mut command = Command::new(scenario);
-        command.args(&self.scripts);
-        let run = child::run_limited(&mut command, Limits::of(HANGS_AFTER), output, stop)?;
+        let run = child::run_limited(&mut Command::new(scenario), Limits::of(HANGS_AFTER), output, stop)?;
         if run.succeeded() {
             return Ok(Verdict::Survived { tried: run.output.lines().last().unwrap_or_default().to_owned() });
         }
@@ -171,53 +165,11 @@ impl Suite {
 }
 
 /// Returns the name of a script: its directory and file, as in `generated/g0001.txt`.
-pub fn name_of(script: &Path) -> String {
+fn name_of(script: &Path) -> String {
     let mut parts: Vec<_> = script.iter().rev().take(2).map(|part| part.to_string_lossy()).collect();
     parts.reverse();
     parts.join("/")
 }
-
-/// Runs all scripts in these directories, and returns the names of those that fail.
-///
-/// # Errors
-/// Returns an error if the program can't be started, or if the run was interrupted.
-pub(super) fn failing_scripts(
-    programs: &[PathBuf],
-    directories: &[PathBuf],
-    output: &Path,
-    stop: &Stop,
-) -> Result<BTreeSet<String>, String> {
-    let [scenario] = programs else { return Err("expected one program that runs the scripts".to_owned()) };
-    let mut command = Command::new(scenario);
-    command.args(directories);
-    let run = child::run_limited(&mut command, Limits::of(ALL_HANG_AFTER), output, stop)?;
-    if run.output.lines().last().is_some_and(|line| line.ends_with(" failed")) {
-        let failed = run.output.lines().filter(|line| !line.starts_with(' '));
-        let paths = failed.filter_map(|line| Some(Path::new(line.split_once(".txt: ")?.0)));
-        return Ok(paths.map(|path| format!("{}.txt", name_of(path))).collect());
-    }
-    // The program hung or crashed, so the other scripts have no result. Run them one by one, until enough
-    // have failed.
-    let mut failing = BTreeSet::new();
-    for script in directories.iter().filter_map(|directory| scripts(directory).ok()).flatten() {
-        let mut command = Command::new(scenario);
-        command.arg(&script);
-        if !child::run_limited(&mut command, Limits::of(ONE_HANGS_AFTER), output, stop)?.succeeded() {
-            failing.insert(name_of(&script));
-        }
-        if failing.len() == ENOUGH_HANG {
-            break;
-        }
-    }
-    Ok(failing)
-}
-
-/// All scripts together take two seconds, and each takes a few milliseconds.
-const ALL_HANG_AFTER: Duration = Duration::from_secs(20);
-const ONE_HANGS_AFTER: Duration = Duration::from_secs(1);
-
-/// Number of failing scripts after which the rest are skipped, if they must be run one by one.
-const ENOUGH_HANG: usize = 10;
 
 /// These tests read the sources as text, so they would notice any patch.
 const READS_SOURCES: &str = "layering::";

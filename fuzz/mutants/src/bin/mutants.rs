@@ -1,16 +1,15 @@
 //! Breaks the core on purpose and shows which tests notice.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use raft_conformance::{own_scripts, scripts};
 use raft_mutants::{
-    Catches, Mutant, Package, Scratch, Severity, Stop, Suite, TestKind, Trial, Verdict, candidates,
-    catalogue, explore_all, listing, measure, name_of, searches, summary, table,
+    Mutant, Package, Scratch, Severity, Stop, Suite, TestKind, Trial, Verdict, catalogue, explore_all,
+    listing, searches, summary, table,
 };
 
 /// Puts one fault after another into the core, raft-host or the store, and shows which tests, scripts and
@@ -39,13 +38,6 @@ struct Args {
     /// Stop testing a mutant once it is caught
     #[arg(long)]
     first: bool,
-    /// Run the scripts in this directory instead of those in fuzz/conformance/scripts (repeatable)
-    #[arg(long, value_name = "DIRECTORY")]
-    scripts: Vec<PathBuf>,
-    /// Replace the scripts in fuzz/conformance/scripts with the fewest from --scripts that catch the same
-    /// mutants. You can interrupt and resume it
-    #[arg(long, requires = "scripts")]
-    minimise_scripts: bool,
     /// Test the model checker instead: it must find each mutant in fuzz/mutants/explorer.txt with the options
     /// given there
     #[arg(long)]
@@ -134,17 +126,6 @@ fn run(args: &Args) -> Result<ExitCode, String> {
         println!("{} mutants, {:.0} s", searched.len(), start.elapsed().as_secs_f64());
         return Ok(ExitCode::from(u8::from(!finds_all)));
     }
-    if args.minimise_scripts {
-        mutants.retain(|mutant| mutant.only.is_none_or(|only| only == TestKind::Scenarios));
-        let tree = Scratch::new(&root, &directory.join("0"))?.holding(&mutants)?;
-        return minimise_scripts(
-            &args.scripts,
-            &mutants,
-            &tree,
-            &directory.join("failing-scripts.txt"),
-            &stop,
-        );
-    }
     let tree = |job: usize| Scratch::new(&root, &directory.join(job.to_string()))?.holding(&mutants);
     let trees = (0..args.jobs.max(1)).map(tree).collect::<Result<Vec<_>, _>>()?;
     // Those that need builds of their own come last, because they replace the common one.
@@ -159,56 +140,6 @@ fn run(args: &Args) -> Result<ExitCode, String> {
     let survived = trials.iter().any(|trial| trial.survived() && trial.mutant.explained.is_none());
     let broken = trials.iter().any(|trial| trial.result.is_err());
     Ok(if broken { ExitCode::from(2) } else { ExitCode::from(u8::from(survived)) })
-}
-
-/// Replaces the scripts in fuzz/conformance/scripts with the smallest selection from these directories that
-/// catches the same mutants as all of their scripts.
-fn minimise_scripts(
-    directories: &[PathBuf],
-    mutants: &[Mutant],
-    tree: &Scratch,
-    record: &Path,
-    stop: &Stop,
-) -> Result<ExitCode, String> {
-    let candidates = candidates(directories)?;
-    println!("recording the failing scripts in {}; delete that file to start over", record.display());
-    let mut catches = Catches::open(record)?;
-    measure(mutants, directories, tree, &mut catches, stop)?;
-
-    let sizes = candidates.iter().map(|(name, (_, size))| (name.clone(), *size)).collect();
-    let chosen = catches.fewest(&sizes);
-    replace_scripts(&candidates, &chosen).map_err(|error| format!("fuzz/conformance/scripts: {error}"))?;
-    println!("{} of {} scripts catch the same mutants as all of them", chosen.len(), candidates.len());
-    let missed = catches.missed_by(&sizes);
-    if !missed.is_empty() {
-        println!("caught only by scripts outside these directories: {}", missed.join(", "));
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Copies the chosen scripts to fuzz/conformance/scripts. Removes its other scripts from the subdirectories
-/// that the candidates have too.
-fn replace_scripts(
-    candidates: &BTreeMap<String, (PathBuf, u64)>,
-    chosen: &BTreeSet<String>,
-) -> std::io::Result<()> {
-    let kept = own_scripts();
-    std::fs::create_dir_all(&kept)?;
-    let directory = |name: &str| name.split('/').next().map(str::to_owned);
-    let replaced: BTreeSet<_> = candidates.keys().map(|name| directory(name)).collect();
-    for script in scripts(&kept)? {
-        let name = name_of(&script);
-        if replaced.contains(&directory(&name)) && !chosen.contains(&name) {
-            std::fs::remove_file(script)?;
-        }
-    }
-    for (name, (path, _)) in candidates.iter().filter(|(name, _)| chosen.contains(*name)) {
-        let content = std::fs::read(path)?;
-        let to = kept.join(name);
-        to.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        std::fs::write(to, content)?;
-    }
-    Ok(())
 }
 
 /// Returns the directory that keeps the modified sources and their builds, so that the next run needn't build
@@ -266,9 +197,7 @@ fn check_sound(
     trees: &[Scratch],
     stop: &Stop,
 ) -> Result<Suite, String> {
-    let scripts = if args.scripts.is_empty() { vec![own_scripts()] } else { args.scripts.clone() };
-    let mut suite =
-        Suite { scripts, budget: SOUND, first: args.first, sound: directory.join("sound-simulate") };
+    let mut suite = Suite { budget: SOUND, first: args.first, sound: directory.join("sound-simulate") };
     for tree in trees {
         for &kind in kinds {
             let mutants = trials.iter().map(|trial| &trial.mutant).filter(|mutant| mutant.is_for(kind));
