@@ -15,7 +15,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 120
     # The steps install Debian's packages and create namespaces. The benchmarks' baseline needs this compiler.
     container:
       image: rust:1.95-bookworm
@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # Some steps need the released commits.
+          fetch-depth: 0 # Some steps need the last release's commit.
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:

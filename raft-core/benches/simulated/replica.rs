@@ -31,7 +31,7 @@ pub(crate) struct Write<M> {
     pub(crate) packets: Vec<Packet<M>>,
 }
 
-/// Something that a world may need, and that not every library or release has.
+/// Something that a world may need, and that not every library has.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Feature {
     /// A cold or compacted [log](super::model::Log).

@@ -3,19 +3,12 @@
 use super::draw::{Bulk, Disturbance, World};
 use crate::simulated::model::{DEFAULT_TIMING, Log, Streams, TICK};
 
-/// The worlds that lose large appends, without a call of `report_unreachable`.
-pub(super) const UNREPORTED_LOSS: &str = "unreported loss of large appends";
-
 /// Returns the kinds of a world: its disturbance, and each trait of its network, load and settings.
 pub(super) fn of(world: &World) -> Vec<String> {
     use Disturbance::{Dark, Deaf, Loss, Mute};
 
     let World { model, disturbance, bulk, .. } = *world;
-    // A world that pays for a trade has no other kind. Otherwise the trade would have to excuse those too.
     let drops_appends = [Dark, Loss, if world.hits_leader { Mute } else { Deaf }].contains(&disturbance);
-    if drops_appends && world.has_large_appends() {
-        return vec![UNREPORTED_LOSS.to_owned()];
-    }
     let traits = [
         ("any disturbance", true),
         ("a disturbance that recurs", world.count > 1),
@@ -26,6 +19,7 @@ pub(super) fn of(world: &World) -> Vec<String> {
         ("a long round trip", world.is_slow()),
         ("a short queue", model.queue <= 32),
         ("a large command", matches!(bulk, Bulk::Single(_))),
+        ("unreported loss of large appends", drops_appends && world.has_large_appends()),
         ("an import", matches!(bulk, Bulk::Import(_))),
         ("regular large commands", matches!(bulk, Bulk::Regular(_))),
         ("the default timing", model.timing == DEFAULT_TIMING),

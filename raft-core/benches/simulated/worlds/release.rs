@@ -8,15 +8,10 @@ use std::cmp::Ordering;
 use cases::pairs::Trade;
 
 use super::judge::Trials;
-use super::kinds::UNREPORTED_LOSS;
 use super::measures::{Costs, MEASURES, Measure, PHASES, Phase};
 
 /// The losses that the next release accepts, and that its changelog names. Empty this list at a release.
-pub(super) const TRADES: &[Trade] = &[Trade {
-    kinds: &[UNREPORTED_LOSS],
-    costs: &["During CatchUpTime", "During ApplyLag"],
-    reason: "a large append that is merely slow isn't sent again",
-}];
+pub(super) const TRADES: &[Trade] = &[];
 
 /// Returns each cost in which today's core differs from the release. `Greater` means that it is worse. Two
 /// pairs of trials must agree, because a difference in only one is luck.
