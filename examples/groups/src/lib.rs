@@ -1,5 +1,8 @@
 //! Starts each node of the example in its own process, and sends it commands. Start reading at `main.rs`.
 
+#[cfg(not(unix))]
+compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
+
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpListener;

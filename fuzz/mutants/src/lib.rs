@@ -8,6 +8,9 @@
 //! Some patches put a fault into raft-host or into the store of raft-kv instead. The tests of that
 //! [crate](Package) must notice it.
 
+#[cfg(not(unix))]
+compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
+
 mod catalogue;
 mod child;
 mod explorer;

@@ -9,6 +9,9 @@
 //! * [`ports`]: reserves ports for servers on this machine
 //! * [`time`]: parses durations on the command line
 
+#[cfg(not(unix))]
+compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
+
 pub mod bench;
 pub mod client;
 pub mod connect;

@@ -12,6 +12,9 @@
 //! * `socket` closes connections gracefully, so that the last response isn't lost.
 //! * `rules` handles the headers that HTTP requires in every request and response.
 
+#[cfg(not(unix))]
+compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
+
 mod files;
 mod http1;
 mod http2;

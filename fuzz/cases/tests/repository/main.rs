@@ -1,8 +1,13 @@
-//! Checks the text files of the repository, and its mutants.
-#![allow(missing_docs)]
+//! Checks the text files of the repository.
+#![allow(
+    missing_docs,
+    clippy::arithmetic_side_effects,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::unwrap_used
+)]
 
 mod links;
-mod mutants;
 mod readme;
 mod references;
 mod targets;

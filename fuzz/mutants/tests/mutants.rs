@@ -1,4 +1,5 @@
 //! Checks that the mutants apply to the current sources, and tests the tools that run them.
+#![allow(missing_docs)]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

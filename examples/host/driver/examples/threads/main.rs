@@ -2,14 +2,12 @@
 //! The state is on disk, any node takes writes, and a repeated write takes effect once.
 //!
 //! ```text
-//! cargo run -p raft-example-threads
+//! cargo run -p raft-driver --example threads
 //! ```
 //!
-//! `threads/node.rs` is the loop. This file starts three nodes, and is their client.
+//! `node.rs` is the loop. This file starts three nodes, and is their client.
 
-#[path = "threads/counter.rs"]
 mod counter;
-#[path = "threads/node.rs"]
 mod node;
 
 use std::collections::BTreeMap;

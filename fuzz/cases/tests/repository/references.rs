@@ -44,7 +44,7 @@ fn every_cited_fault_is_described_and_every_described_fault_is_cited() {
 #[test]
 #[ignore = "`.ci/run prose` runs it"]
 fn no_file_refers_to_one_outside_the_repository() {
-    let this_file = "fuzz/mutants/tests/repository/references.rs";
+    let this_file = "fuzz/cases/tests/repository/references.rs";
     for (name, text) in texts().iter().filter(|(name, _)| name != this_file) {
         let found = text.lines().position(|line| line.contains("../shared"));
         assert_eq!(
