@@ -7,7 +7,7 @@ use clap::Args;
 use raft_proto::NodeId;
 
 use super::limit::parse_size;
-use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id};
+use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id, talk};
 use crate::access::Grant;
 
 /// Options of `raft-kv start` and `raft-kv bootstrap`.
@@ -126,13 +126,13 @@ pub(crate) struct ServeOptions {
     pub(crate) allow_host: Vec<String>,
     /// Let `GET /set` write, so that a browser's address bar is enough to try the server. Works only with
     /// HTTPS or a loopback address, because pages of other sites could otherwise write, too.
-    #[arg(long)]
+    #[arg(long, default_value_if("talk", "true", "true"))]
     pub(crate) browser_writes: bool,
     /// Address of the process that started this server. Clients of this server can then inject faults through
     /// it. `raft-kv cluster` sets this.
     #[arg(long, value_name = "IP:PORT", requires = "stop_on_stdin_eof", hide = true)]
     pub(crate) supervisor: Option<SocketAddr>,
-    /// Print what the node does, for people who follow the talk. The talk's command line sets this.
+    /// Bootstrap an empty data directory, and print what the node does. The talk's command line sets this.
     #[arg(long, hide = true)]
     pub(crate) talk: bool,
     /// Stop when standard input closes, which happens when the parent process ends.
@@ -143,7 +143,7 @@ pub(crate) struct ServeOptions {
 }
 
 /// Returns the host of `HOST:PORT`, unless it stands for all addresses, which no client can connect to.
-fn host(addr: &str) -> Option<&str> {
+pub(super) fn host(addr: &str) -> Option<&str> {
     let (host, _) = addr.rsplit_once(':')?;
     ip(host).is_none_or(|ip| !ip.is_unspecified()).then_some(host)
 }
@@ -152,7 +152,7 @@ fn ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-fn is_local(host: &str) -> bool {
+pub(super) fn is_local(host: &str) -> bool {
     host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback())
 }
 
@@ -179,11 +179,6 @@ impl ServeOptions {
     /// Returns the address at which other nodes reach this one.
     pub(crate) fn raft_advertised(&self) -> Option<&str> {
         self.advertise_raft_addr.as_deref().or(self.cluster.addr(self.id))
-    }
-
-    /// Returns whether `--cluster` lists this node, as it must for an initial voter.
-    pub(crate) fn is_listed(&self) -> bool {
-        self.cluster.addr(self.id).is_some()
     }
 
     /// Returns the declaration of a restored copy, with its label if it has one.
@@ -230,7 +225,10 @@ impl ServeOptions {
     /// # Errors
     /// Returns a message for the user if they don't.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        if self.raft_advertised().is_none() || (self.vouch && !self.is_listed()) {
+        if self.talk {
+            talk::check(self)?;
+        }
+        if self.raft_advertised().is_none() || (self.vouch && self.cluster.addr(self.id).is_none()) {
             let ids: Vec<String> = self.cluster.iter().map(|(id, _)| id.to_string()).collect();
             return Err(format!("--id {} is not among the nodes of --cluster: {}", self.id, ids.join(", ")));
         }
@@ -339,7 +337,7 @@ mod tests {
             ),
         ] {
             let line = format!(
-                "serve --id 1 --data-dir d --http-addr {http} --raft-addr 0.0.0.0:2 --cluster 1/{own}:2 \
+                "start --id 1 --data-dir d --http-addr {http} --raft-addr 0.0.0.0:2 --cluster 1/{own}:2 \
                  --etcd-addr 0.0.0.0:3 {more}"
             );
             let Line { options } = Line::parse_from(line.split_whitespace());

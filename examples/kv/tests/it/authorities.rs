@@ -121,7 +121,7 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
 #[test]
 fn the_check_names_what_is_wrong_with_the_certificates() {
     let dir = certificates();
-    let start = "serve --check --id 2 --data-dir data --http-addr 127.0.0.1:1 --raft-addr 127.0.0.1:2 \
+    let start = "start --check --id 2 --data-dir data --http-addr 127.0.0.1:1 --raft-addr 127.0.0.1:2 \
         --cluster 2/127.0.0.1:2 --etcd-addr 127.0.0.1:3";
     let of_node = "--raft-ca ca.pem --raft-cert node-2.pem --raft-key node-2-key.pem --https";
     let related = "--raft-ca etcd.pem --raft-cert impostor.pem --raft-key impostor-key.pem \

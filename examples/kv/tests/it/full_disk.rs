@@ -17,7 +17,7 @@ fn a_server_with_a_full_disk_serves_reads_and_recovers_by_itself() {
         return;
     }
     let mut cluster = Cluster::new(1, &[]);
-    cluster.nodes[0].limit_disk(DISK);
+    cluster.nodes[0].bootstrap_on_small_disk(DISK);
     cluster.start_all();
     cluster.leader();
     let node = &cluster.nodes[0];
@@ -45,7 +45,7 @@ fn a_server_warns_of_a_filling_disk_while_writes_still_work() {
         return;
     }
     let mut cluster = Cluster::new(1, &[]);
-    cluster.nodes[0].limit_disk(DISK);
+    cluster.nodes[0].bootstrap_on_small_disk(DISK);
     cluster.start_all();
     cluster.leader();
     let node = &cluster.nodes[0];
@@ -93,7 +93,7 @@ fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
     }
     let mut cluster = Cluster::new(1, &[]);
     let etcd = cluster.nodes[0].serve_etcd();
-    cluster.nodes[0].limit_disk(DISK);
+    cluster.nodes[0].bootstrap_on_small_disk(DISK);
     cluster.start_all();
     cluster.leader();
     let node = &cluster.nodes[0];

@@ -27,9 +27,9 @@ fn check(settings: &[u8], tokens: &[u8], variables: &[(&str, &str)]) -> Option<S
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("node.toml"), settings).unwrap();
     fs::write(dir.path().join("tokens"), tokens).unwrap();
-    let mut serve = program();
-    let serve = serve.args(["serve", "--config", "node.toml", "--check"]).current_dir(dir.path());
-    let output = serve.envs(variables.iter().copied()).output().unwrap();
+    let mut start = program();
+    let start = start.args(["start", "--config", "node.toml", "--check"]).current_dir(dir.path());
+    let output = start.envs(variables.iter().copied()).output().unwrap();
     (!output.status.success()).then(|| String::from_utf8(output.stderr).unwrap())
 }
 
@@ -98,9 +98,9 @@ fn nobody_needs_to_read_the_warnings() {
     fs::set_permissions(dir.path().join("tokens"), Permissions::from_mode(0o644)).unwrap();
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut serve = program();
-    serve.args(["serve", "--config", "node.toml", "--plain-http", "--check"]).current_dir(dir.path());
-    assert_eq!(serve.stderr(writer).output().unwrap().status.code(), Some(0));
+    let mut start = program();
+    start.args(["start", "--config", "node.toml", "--plain-http", "--check"]).current_dir(dir.path());
+    assert_eq!(start.stderr(writer).output().unwrap().status.code(), Some(0));
 }
 
 #[test]

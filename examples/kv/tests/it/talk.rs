@@ -103,3 +103,37 @@ fn the_named_options_give_the_elections_of_the_talk() {
     let said = fs::read_to_string(&first.1).unwrap();
     assert!(!said.contains("--vouch") && !said.contains("--pre-vote"), "{said}");
 }
+
+#[test]
+fn the_nodes_keep_their_data_when_restarted_and_a_wiped_one_joins() {
+    let demo = Demo::new();
+    let nodes = [1, 2, 3].map(|id| demo.start(id, &[]));
+    demo.wait_for_response(1, "/set?key=color&value=blue", "ok\n");
+    drop(nodes);
+    let [_first, _second, third] = [1, 2, 3].map(|id| demo.start(id, &[]));
+    for id in 1..=3 {
+        demo.wait_for_response(id, "/get?key=color", "blue");
+    }
+    drop(third);
+    fs::remove_dir_all(demo.dir.path().join("node/raft_3")).unwrap();
+    let _third = demo.start(3, &[]);
+    demo.wait_for_response(3, "/get?key=color&consistency=stale", "blue");
+    demo.wait_for_response(3, "/status", r#""standing": "full""#);
+}
+
+#[test]
+fn a_voter_that_starts_after_the_others_have_vouched_joins_them() {
+    let demo = Demo::new();
+    let _majority = [1, 2].map(|id| demo.start(id, &["--vouch"]));
+    demo.wait_for_response(1, "/set?key=color&value=blue", "ok\n");
+    let _third = demo.start(3, &[]);
+    demo.wait_for_response(3, "/get?key=color", "blue");
+}
+
+#[test]
+fn a_member_on_another_machine_is_refused() {
+    let (http, raft) = (free_addr(), free_addr());
+    let line =
+        format!("--http_addr={http} --raft_addr={raft} --raft_id=1 --raft_cluster=1/{raft},2/192.0.2.2:1");
+    program().args(line.split(' ')).arg("--check").reports(2, "`raft-kv bootstrap` once");
+}

@@ -1,6 +1,6 @@
 // Starts servers and a headless browser, and ends them after the tests.
 
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -85,8 +85,10 @@ export async function startServer(token, attempts = 3) {
   const [directory, http, raft] = [newDirectory(), await freeAddress(), await freeAddress()];
   const tokens = path.join(directory, 'tokens');
   writeFileSync(tokens, `read ${token}\n`);
-  const server = run(['serve', '--id', '1', '--cluster', `1/${raft}`, '--raft-addr', raft, '--http-addr', http,
-    '--tokens', tokens, '--data-dir', path.join(directory, 'data')], directory);
+  const options = ['--id', '1', '--cluster', `1/${raft}`, '--raft-addr', raft, '--http-addr', http,
+    '--tokens', tokens, '--data-dir', path.join(directory, 'data')];
+  execFileSync(program, ['bootstrap', ...options]);
+  const server = run(['start', ...options], directory);
   const isHealthy = () => fetch(`http://${http}/health`).then(({ ok }) => ok, () => false);
   await until('the server is healthy or ends', async () => server.exitCode !== null || isHealthy());
   if (server.exitCode === null) return `http://${http}/`;
