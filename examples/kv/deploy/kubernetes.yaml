@@ -102,7 +102,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: DOMAIN
               value: raft-kv-nodes.$(NAMESPACE).svc
-            # Loads a renewed Secret. Unlike the flag, this doesn't keep an earlier image from starting.
+            # Loads a renewed Secret.
             - name: RAFT_KV_RELOAD_CREDENTIALS
               value: "true"
           args:

@@ -17,8 +17,7 @@ use std::time::Duration;
 use raft_kv_client::Exit;
 
 use crate::cluster::{Cluster, Node};
-use crate::launcher::Process;
-pub use crate::launcher::run;
+use crate::launcher::{Process, run};
 use network::Network;
 pub use network::{enter, ip};
 

@@ -123,7 +123,7 @@ fn possible(chosen: &[Fault]) -> Result<Vec<Fault>, Exit> {
     let tools = [(Fault::SlowDisk, "strace", "true"), (Fault::LargePackets, "nft", "list tables")];
     for (fault, tool, argument) in tools {
         if faults.contains(&fault)
-            && let Err(error) = machines::run(Command::new(tool).arg(argument))
+            && let Err(error) = crate::launcher::run(Command::new(tool).arg(argument))
         {
             let why = format!("the fault {} needs `{tool}`: {}", fault.name(), error.message());
             if !chosen.is_empty() {

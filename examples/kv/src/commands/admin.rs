@@ -87,7 +87,7 @@ pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
 /// # Errors
 /// Returns an error if no node can be reached, or if it refuses the request.
 pub(crate) fn upgrade(server: &Server, step: &str) -> Result<(), Exit> {
-    change(server, Method::POST, "/upgrade", Some(&json!({ "do": step }))).map_err(explain_missing_route)
+    change(server, Method::POST, "/upgrade", Some(&json!({ "do": step })))
 }
 
 /// Runs `raft-kv snapshot`. The nodes take turns, so that the disks of the others stay fast.
@@ -101,8 +101,8 @@ pub(crate) fn snapshot(server: &Server) -> Result<(), Exit> {
         let node = Urls { hosts: vec![host], https: server.url.https };
         match run(ask_json(&node, Method::POST, "/snapshot", Some(&json!({})), SNAPSHOT_TIMEOUT)) {
             Ok(answer) => answers.push(answer),
-            Err(exit) if failure.is_none() => failure = Some(explain_missing_route(exit)),
-            Err(exit) => remark(format_args!("raft-kv: {}", explain_missing_route(exit).message())),
+            Err(exit) if failure.is_none() => failure = Some(exit),
+            Err(exit) => remark(format_args!("raft-kv: {}", exit.message())),
         }
     }
     let lines = answers.iter().map(describe).collect::<Vec<_>>();
@@ -113,13 +113,6 @@ pub(crate) fn snapshot(server: &Server) -> Result<(), Exit> {
         remark(format_args!("raft-kv: {line}"));
     }
     Err(exit)
-}
-
-fn explain_missing_route(exit: Exit) -> Exit {
-    match exit {
-        Exit::No(_) => Exit::failed("this server is too old for the command: ask an upgraded one"),
-        exit => exit,
-    }
 }
 
 /// Runs `raft-kv health`.
@@ -137,8 +130,7 @@ pub(crate) fn health(options: &HealthOptions) -> Result<(), Exit> {
 }
 
 fn cluster_health(options: &HealthOptions) -> Result<(), Exit> {
-    let asked = run(ask_json(&options.server.url, Method::GET, "/cluster/health", None, SOON));
-    let answer = asked.map_err(explain_missing_route)?;
+    let answer = run(ask_json(&options.server.url, Method::GET, "/cluster/health", None, SOON))?;
     let health = ClusterHealth::deserialize(&answer).map_err(Exit::failed)?;
     for member in &health.members {
         for warning in member.problems.iter().filter(|problem| !problem.is_fault) {
@@ -260,7 +252,7 @@ fn table(answer: &Value) -> String {
         let role = if id.is_some() && id == leader { "leader" } else { text(member, "role").unwrap_or("-") };
         let raft = text(member, "raft_addr").unwrap_or("-");
         let http = text(member, "http_addr").map_or_else(|| "-".to_string(), super::requests::url);
-        // Earlier releases stored any text as an address.
+        // Stored data may have any text as an address.
         let [raft, http] = [raft, &http].map(|addr| addr.escape_debug().to_string());
         let _ = writeln!(table, "node {:<3} {role:<14} raft {raft:<22} {http}", or_dash(id));
     }

@@ -193,7 +193,7 @@ fn is_temporary(status: StatusCode) -> bool {
 /// Returns whether a node says that a change has no effect and never will, but that another node may be able
 /// to carry it out. If a proxy answers for a node, the outcome is unknown.
 fn did_nothing<B>(response: &Response<B>) -> bool {
-    // A node with too many clients doesn't say its id, and earlier versions don't send the outcome.
+    // A node with too many clients doesn't say its id, but sends the outcome.
     let headers = response.headers();
     let is_known =
         headers.contains_key(NODE) || headers.get(OUTCOME).is_some_and(|outcome| outcome == "none");

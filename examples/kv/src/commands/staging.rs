@@ -33,13 +33,10 @@ pub(super) struct State {
     pub(super) revision: i64,
 }
 
-/// Returns the state of the cluster. Fails if one of its servers is too old for an [`Upload`].
+/// Returns the state of the cluster.
 pub(super) async fn state_of(url: &Urls) -> Result<State, Exit> {
     let (head, body) = exchange(url, Method::GET, PATH, Bytes::new(), ATTEMPT).await?;
     match head.status {
-        StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => Err(Exit::failed(
-            "a server of the cluster is too old: upgrade all nodes to commit 59cd4ac8 first",
-        )),
         StatusCode::OK => {
             Ok(State { keys: field(&body, "keys")?, revision: field(&body, "revision")?.cast_signed() })
         }
@@ -133,8 +130,7 @@ impl Upload<'_> {
                 if field(&body, "max_request").is_ok_and(|most| most < largest) {
                     remark(format_args!("a key has {largest} bytes: raise --max-body to write it again"));
                 }
-                // Servers of 0.1.0 skip nothing.
-                let skipped = ["skipped_keys", "skipped_leases"].map(|name| field(&body, name).unwrap_or(0));
+                let skipped = [field(&body, "skipped_keys")?, field(&body, "skipped_leases")?];
                 Ok((field(&body, "revision")?, skipped))
             }
             Err(Exit::Unknown(why)) => {

@@ -94,7 +94,7 @@ struct Answers {
     status: BTreeMap<u64, Value>,
     /// Why the others have none, by address.
     refusals: BTreeMap<String, Exit>,
-    /// `None` if only nodes of an earlier release respond.
+    /// `None` if the best-informed node doesn't report it.
     health: Option<ClusterHealth>,
 }
 
@@ -143,16 +143,9 @@ async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Resul
                 )));
             }
         }
-        // Earlier releases lack this field, and can't check the cluster.
-        if status.get("cluster_uid").is_some() {
-            let leader = number(&status, "leader");
-            informed = informed.max(Some((
-                leader == Some(id),
-                leader.is_some(),
-                number(&status, "commit"),
-                addr.clone(),
-            )));
-        }
+        let leader = number(&status, "leader");
+        let knowledge = (leader == Some(id), leader.is_some(), number(&status, "commit"), addr.clone());
+        informed = informed.max(Some(knowledge));
         nodes.entry(id).or_insert(addr);
         for peer in status.get("peers").and_then(Value::as_array).into_iter().flatten() {
             if let (Some(id), Some(http)) = (number(peer, "id"), text(peer, "http_addr")) {
@@ -223,14 +216,12 @@ fn line(status: &Value, health: Option<&MemberHealth>) -> String {
         field("applied"),
         field("keys"),
     );
-    // Nodes of 0.1.0 report no versions, but their peers know that of their commands.
-    let commands = number(status, "known_command_version").or_else(|| health?.command_version.map(u64::from));
     let [version, protocol] = ["version", "protocol"].map(|name| text(status, name).unwrap_or("-"));
     let _ = write!(
         line,
         "  lag {}  version {version}/{}  protocol {protocol}  data format {}",
         or_dash(health.and_then(|health| health.lag)),
-        or_dash(commands),
+        field("known_command_version"),
         field("data_format"),
     );
     // The status has the reason why there is no leader.

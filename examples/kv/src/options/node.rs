@@ -1,4 +1,4 @@
-//! Arguments that choose a node: `raft-kv transfer 2` or `--to 2`, `raft-kv fault kill 2` or `--node 2`.
+//! Arguments that choose a node: `raft-kv member remove 2` or `--id 2`, and `raft-kv fault kill 2`.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use raft_proto::NodeId;
 use super::parse_id;
 use crate::faults::{Action, LONGEST, Order};
 
-/// The node that a command is about.
+/// The node to remove.
 #[derive(Clone, Copy, Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Chosen {
@@ -18,20 +18,14 @@ pub(crate) struct Chosen {
     #[arg(value_name = "ID", value_parser = parse_id)]
     node: Option<NodeId>,
     /// Id of the node (alternative form).
-    #[arg(long = "id", aliases = ["to", "node"], value_name = "ID", value_parser = parse_id, hide = true)]
+    #[arg(long = "id", value_name = "ID", value_parser = parse_id, hide = true)]
     flag: Option<NodeId>,
-}
-
-impl Chosen {
-    /// Returns the id. It is never zero, because clap requires one of the arguments.
-    pub(crate) fn get(&self) -> u64 {
-        self.node.or(self.flag).map_or(0, NodeId::get)
-    }
 }
 
 impl fmt::Display for Chosen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.get().fmt(f)
+        // clap requires one of the arguments.
+        self.node.or(self.flag).map_or(0, NodeId::get).fmt(f)
     }
 }
 
@@ -42,10 +36,7 @@ struct Typed {
     #[arg(value_name = "ACTION", required = false)]
     action: Action,
     /// Id of the node. For links: all links from and to it.
-    #[arg(value_name = "ID", conflicts_with = "node")]
-    id: Option<u64>,
-    /// Id of the node (alternative form).
-    #[arg(long, value_name = "ID", hide = true)]
+    #[arg(value_name = "ID")]
     node: Option<u64>,
     /// Sending node of the affected links [default: all nodes].
     #[arg(long, value_name = "ID")]
@@ -64,8 +55,7 @@ impl Typed {
     /// # Errors
     /// Returns an error with an example if something is missing.
     fn order(self) -> Result<Order, clap::Error> {
-        let Typed { action, id, node, from, to, ms } = self;
-        let node = id.or(node);
+        let Typed { action, node, from, to, ms } = self;
         let missing = match action {
             Action::Delay if ms.is_none() => "how long? For example: raft-kv fault delay 2 --ms 200\n",
             Action::Add | Action::Cut | Action::Heal | Action::Delay | Action::Timeout => "",
@@ -118,20 +108,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_chosen_with_or_without_a_flag() {
-        for line in ["raft-kv transfer 2", "raft-kv transfer --to 2"] {
-            let Ok(Command::Transfer(options)) = parse(line) else { panic!("{line}") };
-            assert_eq!(options.to.get(), 2);
-        }
+    fn a_node_is_chosen_by_its_id() {
+        let Ok(Command::Transfer(options)) = parse("raft-kv transfer 2") else { panic!("no transfer") };
+        assert_eq!(options.to.get(), 2);
         for line in ["raft-kv member remove 2 --force", "raft-kv member remove --force --id 2"] {
             let Ok(Command::Member(MemberCommand::Remove { id, .. })) = parse(line) else { panic!("{line}") };
             assert_eq!(id.to_string(), "2");
         }
-        for line in ["raft-kv fault kill 2", "raft-kv fault kill --node 2"] {
-            let Ok(Command::Fault(options)) = parse(line) else { panic!("{line}") };
-            let order = json!({ "do": "kill", "node": 2, "from": null, "to": null, "ms": null });
-            assert_eq!(json!(options.order), order);
-        }
+        let Ok(Command::Fault(options)) = parse("raft-kv fault kill 2") else { panic!("no fault") };
+        let order = json!({ "do": "kill", "node": 2, "from": null, "to": null, "ms": null });
+        assert_eq!(json!(options.order), order);
         let Ok(Command::Fault(options)) = parse("raft-kv fault") else { panic!("no list") };
         assert!(options.order.is_none());
     }
@@ -140,10 +126,9 @@ mod tests {
     fn a_missing_node_or_time_is_named_with_an_example() {
         for (line, reason) in [
             ("raft-kv transfer", "<ID"),
-            ("raft-kv transfer 2 --to 3", "cannot be used"),
+            ("raft-kv member remove 2 --id 3", "cannot be used"),
             ("raft-kv transfer 0", "at least 1"),
             ("raft-kv fault kill", "raft-kv fault kill 2"),
-            ("raft-kv fault kill 1 --node 2", "cannot be used"),
             ("raft-kv fault delay 2", "--ms 200"),
             ("raft-kv fault delay 2 --ms 11s", "from 1 to 10000 ms"),
         ] {

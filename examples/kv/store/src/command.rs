@@ -31,7 +31,7 @@ pub const MAX_CLIENT_ID: usize = 64;
 
 /// The latest version of commands that this program knows: see
 /// [`StateMachine::COMMAND_VERSION`](raft_host::StateMachine::COMMAND_VERSION).
-pub const KNOWN: u32 = import::LOCK_SAFE_SINCE;
+pub const KNOWN: u32 = import::SINCE;
 
 /// The version of the encoding. A node that knows only an earlier one stops at every command.
 const VERSION: u8 = 1;
@@ -50,9 +50,10 @@ const TICK: u8 = 7;
 const ETCD_BOUNDED: u8 = 8;
 /// A change of the settings follows: see [`settings`].
 const SETTING: u8 = 9;
-/// A step of an import follows: see [`import`].
+/// A step of an import follows, with the first rules, which stored logs have: see [`import`].
 const IMPORT: u8 = 10;
-/// A step follows that has the rules of [`import::LOCK_SAFE_SINCE`].
+/// A step of an import follows. Overwriting takes no lock from its holder, and the import may exceed the
+/// store's limit by [`import::MAX_LENGTH`], as the last write to a full store may have.
 const IMPORT_LOCK_SAFE: u8 = 11;
 /// A claim to the key of a lock follows: see [`claims`].
 const CLAIM: u8 = 12;

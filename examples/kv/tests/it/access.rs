@@ -66,7 +66,7 @@ fn clients_need_encryption_and_a_token_with_the_right() {
     }
     for (token, command, why) in [
         ("read", &["put", "k", "w"][..], "doesn't have the right"),
-        ("write", &["transfer", "--to", "1"], "doesn't have the right"),
+        ("write", &["transfer", "1"], "doesn't have the right"),
         ("wrong", &["get", "k"], "needs a token, and doesn't know yours"),
         ("wrong", &["status"], "needs a token, and doesn't know yours"),
     ] {

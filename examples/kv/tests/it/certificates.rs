@@ -48,7 +48,7 @@ fn strict_clients_accept_the_certificates() {
     }
 }
 
-/// Earlier authorities have no key usage. Those of other programs have other names and key identifiers.
+/// A stored CA may have no key usage. Those of other programs have other names and key identifiers.
 #[test]
 fn any_authority_signs_new_nodes() {
     for key_id in [KeyIdMethod::Sha256, KeyIdMethod::PreSpecified(b"an identifier".to_vec())] {

@@ -191,21 +191,21 @@ fn commands_find_it_whichever_nodes_are_down() {
     // Any node can be missing, and all of them can be.
     for id in ["1", "2", "3"] {
         for (order, back) in [("kill", "restart"), ("pause", "resume")] {
-            assert_eq!(run(&["fault", order, "--node", id]).0, 0);
+            assert_eq!(run(&["fault", order, id]).0, 0);
             wait_until("a write succeeds", || run(&["put", "k", id]).0 == 0);
             assert_eq!(run(&["get", "k"]), done(id));
             assert!(run(&["status"]).1.contains("leader"));
-            assert_eq!(run(&["fault", back, "--node", id]).0, 0);
+            assert_eq!(run(&["fault", back, id]).0, 0);
         }
     }
     for id in ["1", "2", "3"] {
-        assert_eq!(run(&["fault", "kill", "--node", id]).0, 0);
+        assert_eq!(run(&["fault", "kill", id]).0, 0);
     }
     let (code, text) = run(&["get", "k"]);
     let addrs: Vec<String> = command.nodes().iter().map(|node| node.1.to_string()).collect();
     assert!(code == 4 && text.contains(&addrs.join(", ")), "{code:?}: {text}");
     for id in ["1", "2", "3"] {
-        assert_eq!(run(&["fault", "restart", "--node", id]).0, 0);
+        assert_eq!(run(&["fault", "restart", id]).0, 0);
     }
     wait_until("a restarted node listens", || run(&["get", "k"]) == done("3"));
     // The order doesn't go to the node that it kills.

@@ -70,7 +70,7 @@ fn programs_get_one_json_object_from_each_command() {
         assert_eq!(json(arguments)[field], expected, "{arguments:?}");
     }
     assert_eq!(json(&["status"])["nodes"][0]["status"]["role"], "leader");
-    assert!(json(&["transfer", "--to", "7"])["error"].is_string());
+    assert!(json(&["transfer", "7"])["error"].is_string());
     assert!(json(&["member", "remove", "--id", "1"])["error"].is_string());
 }
 

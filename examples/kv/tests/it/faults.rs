@@ -189,11 +189,11 @@ fn the_command_line_injects_faults_and_tells_what_happens() {
     assert_eq!(fault(&[]), (Some(0), "nothing is broken\n".to_owned()));
     let id = leads.to_string();
     wait_until("the events are streamed", || {
-        assert_eq!(fault(&["delay", "--node", &id, "--ms", "5"]).0, Some(0));
+        assert_eq!(fault(&["delay", &id, "--ms", "5"]).0, Some(0));
         lines.try_iter().any(|line| line.ends_with(&format!("delayed all links of node {id} by 5 ms")))
     });
     assert_eq!(fault(&["heal"]), (Some(0), "repaired all links\n".to_owned()));
-    assert_eq!(fault(&["kill", "--node", &id]).0, Some(0));
+    assert_eq!(fault(&["kill", &id]).0, Some(0));
     assert_eq!(fault(&[]), (Some(0), format!("node {id} is stopped\n")));
     // The other nodes may notice the crash before the cluster's process does.
     let mut told = String::new();
@@ -201,7 +201,7 @@ fn the_command_line_injects_faults_and_tells_what_happens() {
         told.extend(lines.try_iter());
         told.contains(&format!("node {id} stopped")) && told.contains("became leader in term")
     });
-    assert_eq!(fault(&["kill", "--node", "9"]).0, Some(1));
+    assert_eq!(fault(&["kill", "9"]).0, Some(1));
 
     signal("INT", watch.id());
     assert_eq!(watch.wait().unwrap().code(), Some(0));

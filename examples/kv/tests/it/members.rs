@@ -104,8 +104,8 @@ fn the_command_line_manages_the_cluster_through_any_node() {
         node.get("/members").unwrap().json()["members"][3]["http_addr"] == new.http.to_string()
     });
 
-    assert_eq!(run(&["transfer", "--to", "2"]), "leadership was transferred to node 2\n");
-    node.command(&["transfer", "--to", "7"]).reports(1, "raft-kv: node 7 is not a member of the cluster\n");
+    assert_eq!(run(&["transfer", "2"]), "leadership was transferred to node 2\n");
+    node.command(&["transfer", "7"]).reports(1, "raft-kv: node 7 is not a member of the cluster\n");
     assert_eq!(run(&["member", "remove", "--id", "4"]), "node 4 is removed; voters [1,2,3], learners []\n");
 
     let table = run(&["status"]);

@@ -131,7 +131,7 @@ fn frames_show_crashes_elections_and_transfers() {
     let mut frames = Frames::of(cluster.nodes[followers[1]].http);
     frames.until("all run", |frame| frame.nodes.iter().all(|node| node.state == NodeState::Running));
 
-    cluster.nodes[leader].command(&["transfer", "--to", &next.to_string()]).succeeds();
+    cluster.nodes[leader].command(&["transfer", &next.to_string()]).succeeds();
     let mut texts = Vec::new();
     frames.until("the transfer and the election", |frame| {
         texts.extend(frame.events.iter().map(|event| (event.kind, event.node, event.text.clone())));

@@ -3,12 +3,10 @@
 //! Each waiter has the key `NAME/LEASE`, with the lease's id in hexadecimal, and the oldest key wins. A
 //! waiter watches only its own key and the one before it, so a release wakes one waiter.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use raft_etcd::messages::{
-    Compare, CompareTarget, DeleteRangeRequest, Event, FilterType, KeyValue, LeaseGrantRequest, PutRequest,
-    RangeRequest, Request, RequestOp, RequestUnion, Response, SortOrder, SortTarget, TargetUnion, TxnRequest,
+    Compare, CompareTarget, DeleteRangeRequest, Event, FilterType, KeyValue, LeaseGrantRequest, RangeRequest,
+    Request, RequestOp, RequestUnion, Response, SortOrder, SortTarget, TargetUnion, TxnRequest,
     WatchCreateRequest, WatchRequest, Write, Written,
 };
 use raft_etcd::{Code, Error};
@@ -21,8 +19,6 @@ use crate::server::service::{AGAIN, Charged, Service, WatchStream};
 
 /// The time of the lease that a waiter gets if it names none, in seconds.
 const DEFAULT_TTL: i64 = 60;
-/// The additional time to learn whether a key without a claim was written, even if its client has gone.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The keys of one queue.
 pub(super) struct Queue {
@@ -76,13 +72,9 @@ pub(super) struct Waiter {
     pub(super) lease: i64,
     /// The revision that created the key, which decides the order.
     pub(super) created: i64,
-    /// `None` while a member runs 0.1.0. The next two fields stand in for it, as far as they can.
-    claim: Option<Claim>,
-    /// The revision at which this call wrote the key.
-    written: i64,
-    /// Whether the key must be deleted if the call fails. It must not if an earlier call with this lease may
-    /// have won.
-    cleans_up: bool,
+    claim: Claim,
+    /// Whether the key was deleted while this call waited, which has ended the claim.
+    is_deleted: bool,
 }
 
 impl Waiter {
@@ -108,15 +100,15 @@ impl Waiter {
         if service.node.view().leader.is_none() {
             service.confirm(service.deadline()).await?;
         }
-        let claim = service.new_claim(&key);
-        let mut waiter = Waiter { queue, key, lease, created: 0, claim, written: 0, cleans_up: false };
+        let claim = service.new_claim(&key).await?;
+        let mut waiter = Waiter { queue, key, lease, created: 0, claim, is_deleted: false };
         let mut is_in_doubt = false;
         loop {
             let Err(error) = waiter.put(service, value.clone()).await else { return Ok(waiter) };
             let error = Error::from(error);
             if error == Error::TIMEOUT_LEADER_FAILED {
                 is_in_doubt = true;
-                waiter.claim.iter_mut().for_each(|claim| claim.epoch += 1);
+                waiter.claim.epoch += 1;
             }
             if !is_in_doubt {
                 return Err(error.into());
@@ -130,26 +122,15 @@ impl Waiter {
 
     /// Makes one attempt to write the key.
     async fn put(&mut self, service: &Service, value: Bytes) -> Result<(), Unserved> {
-        if let Some(claim) = &mut self.claim {
-            let join = Action::Join(self.lease, value);
-            // Another call may raise the epoch in the meantime.
-            loop {
-                claim.epoch = claim.epoch.max(service.local(|machine| machine.claim_epoch()).await?);
-                if let Some(created) = service.claim(claim, &join).await? {
-                    self.created = created;
-                    return Ok(());
-                }
+        let join = Action::Join(self.lease, value);
+        // Another call may raise the epoch in the meantime.
+        loop {
+            self.claim.epoch = self.claim.epoch.max(service.local(|machine| machine.claim_epoch()).await?);
+            if let Some(created) = service.claim(&self.claim, &join).await? {
+                self.created = created;
+                return Ok(());
             }
         }
-        // Writing an existing key again keeps an abandoned call from deleting it: see `leave`.
-        let (key, lease) = (self.key.clone(), self.lease);
-        let put = Write::Put(PutRequest { key, value, lease, prev_kv: true, ..PutRequest::default() });
-        let attempt = Box::pin(service.write(put, 1, service.deadline() + JOIN_TIMEOUT));
-        let Written::Put(put) = attempt.await?.value else { return Err(Unserved::mismatch()) };
-        self.written = put.header.unwrap_or_default().revision;
-        self.created = put.prev_kv.map_or(self.written, |before| before.create_revision);
-        self.cleans_up = self.created == self.written;
-        Ok(())
     }
 
     /// Waits until the key is the oldest, and returns a revision at which it was. Returns `None` if the key
@@ -159,7 +140,7 @@ impl Waiter {
         let mut is_current = true;
         loop {
             let Some((revision, before)) = patiently(|| self.look(service)).await? else {
-                (self.claim, self.cleans_up) = (None, false);
+                self.is_deleted = true;
                 return Ok(None);
             };
             match before {
@@ -170,7 +151,7 @@ impl Waiter {
                     is_current = true;
                 }
                 Some(before) => {
-                    (self.cleans_up, is_current) = (true, false);
+                    is_current = false;
                     let filters = vec![FilterType::Noput as i32];
                     let deletion =
                         |key| WatchCreateRequest { key, filters: filters.clone(), ..Default::default() };
@@ -203,23 +184,10 @@ impl Waiter {
     /// Deletes the key of a call that has failed, once the cluster can. The key stays if the client has
     /// repeated the call in the meantime, because that call may have won.
     pub(super) async fn leave(self, service: &Service) {
-        if let Some(claim) = &self.claim {
+        if !self.is_deleted {
             // If this node was removed, the others clean up.
-            let _ = patiently(|| service.claim(claim, &Action::Withdraw)).await;
-            return;
+            let _ = patiently(|| service.claim(&self.claim, &Action::Withdraw)).await;
         }
-        if !self.cleans_up {
-            return;
-        }
-        let is_unchanged = Compare {
-            key: self.key.clone(),
-            target: CompareTarget::Mod as i32,
-            target_union: Some(TargetUnion::ModRevision(self.written)),
-            ..Compare::default()
-        };
-        let request = only_if(is_unchanged, deletion(self.key));
-        // Otherwise the key ends with its lease.
-        let _ = patiently(|| write(service, Write::Txn(request.clone()))).await;
     }
 }
 

@@ -1,45 +1,24 @@
 //! The steps of a restore or an import: see [`raft_kv::command::import`].
 
-use std::time::Duration;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use raft_host::WriteOptions;
-use raft_kv::command::import::{Import, LOCK_SAFE_SINCE, MAX_LENGTH, SINCE, Step};
+use raft_kv::command::import::{Import, MAX_LENGTH, SINCE, Step};
 use raft_kv::machine::{Answer, ImportError, Skipped};
 use serde_json::json;
 use slog::info;
 use tokio::task::block_in_place;
-use tokio::time::{Instant, sleep};
 
-use super::api::{Api, Shared};
+use super::api::Shared;
 use super::request::Head;
 use crate::server::error::Error;
-use crate::server::service::AGAIN;
 use crate::web::failure::{self, Failure};
-
-/// The time in which the nodes of a new cluster learn each other's version, once they have a leader.
-const LEARNING: Duration = Duration::from_secs(4);
-
-/// Checks that all members know the commands.
-async fn check_version(api: &Api) -> Result<(), Failure> {
-    let start = Instant::now();
-    while api.service.node.command_version() < SINCE {
-        if start.elapsed() >= LEARNING {
-            let text = "not all nodes can restore in one step yet: update all of them";
-            return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, text, Some("none")));
-        }
-        sleep(AGAIN).await;
-    }
-    Ok(())
-}
 
 /// Handles `GET /restore`.
 pub(super) async fn state(State(api): Shared, head: Head) -> Result<Response, Failure> {
     api.service.confirm(head.deadline).await.map_err(Failure::read_refused)?;
-    check_version(&api).await?;
     let state = api.service.store(|machine| {
         let revision = machine.view().map_or(0, |view| view.revision());
         json!({ "keys": machine.len(), "revision": revision, "staged_keys": machine.staged() })
@@ -53,26 +32,13 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
     let Some(Ok(import)) = Import::decode(&body.bytes) else {
         return Err(Failure::bad_request("the body isn't a step of a restore; use `raft-kv restore`"));
     };
-    let version = service.node.command_version();
-    if version < SINCE {
-        // The client has asked another node before, so this one probably lags behind.
-        return Err(Failure::write_refused("this node doesn't know yet that all nodes can restore"));
-    }
-    if matches!(import.step, Step::Begin(begin) if begin.overwrite && begin.has_revisions)
-        && version < LOCK_SAFE_SINCE
-        && service.store(|machine| machine.view().map_or(0, |view| view.leases().len())) > 0
-    {
-        return Err(Failure::conflict(
-            "overwriting could give a lock two holders: first upgrade, start or remove each member for which \
-             `raft-kv status` shows an older version or none",
-        ));
-    }
+    let unserved = |error| Failure::of_unserved_write(error, true);
+    service.await_version(SINCE, head.deadline).await.map_err(unserved)?;
     if let Step::Finish { .. } = import.step {
         block_in_place(|| service.node.ignore_claims()).map_err(Failure::write_refused)?;
     }
     let options = WriteOptions::new().deadline(head.deadline).idempotent(true);
-    let unserved = |error| Failure::of_unserved_write(error, true);
-    let answer = service.commit(import.encode_for(version), options).await.map_err(unserved)?.output;
+    let answer = service.commit(import.encode(), options).await.map_err(unserved)?.output;
     let (revision, skipped) = match answer {
         Answer::Imported(Ok(revision)) => (revision, Skipped::default()),
         Answer::ImportedPartly(revision, skipped) => (Some(revision), skipped),

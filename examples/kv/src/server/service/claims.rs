@@ -19,10 +19,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BATCH: usize = 64;
 
 impl Service {
-    /// Returns the claim of a new call, or `None` while a member doesn't know these commands.
-    pub(in crate::server) fn new_claim(&self, key: &Bytes) -> Option<Claim> {
-        let call = [self.settings.id.get(), self.process, fastrand::u64(..)];
-        (self.node.command_version() >= SINCE).then(|| Claim::new(call, key.clone()))
+    /// Returns the claim of a new call, once the cluster has enabled these commands.
+    pub(in crate::server) async fn new_claim(&self, key: &Bytes) -> Result<Claim, Error> {
+        self.await_version(SINCE, self.deadline()).await?;
+        Ok(Claim::new([self.settings.id.get(), self.process, fastrand::u64(..)], key.clone()))
     }
 
     /// Replicates a command. Returns the revision that created the key if the call has joined.

@@ -12,10 +12,9 @@ use raft_etcd::{Code, check};
 use raft_host::WriteOptions;
 use raft_kv::command::etcd;
 use raft_kv::machine::{Answer, Cost, MAX_READ_WORK, MAX_RESPONSE, Pinned, View};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::memory::{Charged, QUICK, SMALL};
-use super::replicated::AGAIN;
 use super::state::Service;
 use crate::server::error::Error;
 
@@ -111,14 +110,8 @@ impl Service {
         while !self.is_enabled.load(Ordering::Relaxed) {
             if self.local(|machine| machine.view().is_some()).await? {
                 self.is_enabled.store(true, Ordering::Relaxed);
-            } else if self.node.command_version() >= etcd::SINCE {
-                Box::pin(self.write(Write::Enable(EnableRequest {}), 1, deadline)).await?;
-            } else if Instant::now() < deadline {
-                // The nodes of a new cluster learn each other's version within moments.
-                sleep(AGAIN).await;
             } else {
-                let text = "not all nodes know etcd's protocol yet: update all of them";
-                return Err(raft_etcd::Error::new(Code::Unavailable, text).into());
+                Box::pin(self.write(Write::Enable(EnableRequest {}), 1, deadline)).await?;
             }
         }
         Ok(())
@@ -151,10 +144,11 @@ impl Service {
             *id = fastrand::i64(1..);
         }
         let is_large = may_return_many(&write);
-        let command = etcd::encode_for(write, self.node.command_version())?;
+        let command = etcd::encode(write)?;
         if command.len() > self.request_limit() {
             return Err(raft_etcd::Error::REQUEST_TOO_LARGE.into());
         }
+        self.await_version(etcd::SINCE, deadline).await?;
         // The size is known only when the write can no longer be refused.
         let most = (MAX_RESPONSE * weight).min(self.settings.max_response_memory);
         let reserved = if is_large { Some(self.reserve(most, deadline).await?) } else { None };

@@ -19,11 +19,16 @@ const DATA_TIMEOUT: Duration = Duration::from_millis(500);
 impl Service {
     /// Waits until this node may write commands of this version. A new or restarted node learns that within
     /// moments, once it has a leader.
-    pub(super) async fn await_version(&self, version: u32, deadline: Instant) -> Result<(), Error> {
+    pub(in crate::server) async fn await_version(
+        &self,
+        version: u32,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         while self.node.command_version() < version {
             if Instant::now() >= deadline {
                 let view = self.node.view();
-                let text = "not all members know this command yet: start and upgrade all of them";
+                let text = "the cluster hasn't enabled this command yet: start and upgrade all members, and end \
+                    a hold with `raft-kv upgrade confirm`";
                 let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
                 return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
             }

@@ -7,54 +7,46 @@ use raft_etcd::{Error, check};
 use super::{CommandError, ETCD, ETCD_BOUNDED, ETCD_MEASURED, VERSION};
 use crate::outcome::Outcome;
 
-/// The version of commands that brought these writes. Encode none while
+/// The version of commands that [`encode`] needs. Encode no write while
 /// [`Host::command_version`](raft_host::Host::command_version) is lower.
-pub const SINCE: u32 = 2;
-
-/// The version of commands that brought measured transactions. A measured transaction has no effect if its
-/// response exceeds [`MAX_RESPONSE`](crate::machine::MAX_RESPONSE).
-pub const MEASURED_SINCE: u32 = 3;
-
-/// The version of commands that brought bounded transactions. A bounded transaction is
-/// [measured](MEASURED_SINCE), and has no effect if its work exceeds
-/// [`MAX_WRITE_WORK`](crate::machine::MAX_WRITE_WORK).
-pub const BOUNDED_SINCE: u32 = 4;
+pub const SINCE: u32 = 4;
 
 /// The limits that decide the effect of a transaction. Each entry of a log keeps those that it was made with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rules {
-    /// The size of the response is estimated.
+    /// Only in stored logs: the size of the response is estimated from the keys that exist before the
+    /// transaction. The estimate decides whether it takes effect. If the real response is too large, an error
+    /// replaces it.
     Estimated,
-    /// See [`MEASURED_SINCE`].
+    /// Only in stored logs: a transaction has no effect if its response exceeds
+    /// [`MAX_RESPONSE`](crate::machine::MAX_RESPONSE).
     Measured,
-    /// See [`BOUNDED_SINCE`].
+    /// A transaction is measured, and has no effect if its work exceeds
+    /// [`MAX_WRITE_WORK`](crate::machine::MAX_WRITE_WORK).
     Bounded,
 }
 
-/// Encodes a write for nodes that know version [`SINCE`]. Prefer [`encode_for`].
-///
-/// These nodes only estimate the response to a transaction, from the keys that exist before it. The estimate
-/// decides whether the transaction takes effect, on later nodes too, because all nodes must agree. If the
-/// real response is too large, later nodes replace it with an error.
+/// Encodes a write.
 ///
 /// # Errors
 /// Returns etcd's error if the request is invalid, whatever the state of the store.
 pub fn encode(write: Write) -> Result<Bytes, Error> {
-    encode_for(write, SINCE)
+    let has_rules = matches!(write, Write::Txn(_) | Write::Enable(_));
+    encode_with_tag(write, if has_rules { ETCD_BOUNDED } else { ETCD })
 }
 
-/// Encodes a write for nodes that know this version of commands. Pass
-/// [`Host::command_version`](raft_host::Host::command_version).
-///
-/// # Errors
-/// Returns etcd's error if the request is invalid, whatever the state of the store.
-pub fn encode_for(write: Write, version: u32) -> Result<Bytes, Error> {
+/// Encodes a write as a stored log with these rules has it.
+#[cfg(test)]
+pub(crate) fn encode_stored(write: Write, rules: Rules) -> Result<Bytes, Error> {
+    match (&write, rules) {
+        (_, Rules::Bounded) => encode(write),
+        (Write::Txn(_), Rules::Measured) => encode_with_tag(write, ETCD_MEASURED),
+        _ => encode_with_tag(write, ETCD),
+    }
+}
+
+fn encode_with_tag(write: Write, tag: u8) -> Result<Bytes, Error> {
     check::write(&write)?;
-    let tag = match (&write, version) {
-        (Write::Txn(_) | Write::Enable(_), BOUNDED_SINCE..) => ETCD_BOUNDED,
-        (Write::Txn(_), MEASURED_SINCE..) => ETCD_MEASURED,
-        _ => ETCD,
-    };
     let request = WriteRequest { write: Some(write) };
     let mut out = BytesMut::with_capacity(request.size() + 2);
     out.put_slice(&[VERSION, tag]);

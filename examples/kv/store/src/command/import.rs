@@ -24,12 +24,9 @@ use super::{
     put_bytes,
 };
 
-/// The version of commands that brought these. Encode none while
+/// The version of commands that [`Import::encode`] needs. Propose no step while
 /// [`Host::command_version`](raft_host::Host::command_version) is lower.
-pub const SINCE: u32 = 4;
-/// The version from which overwriting takes no lock from its holder, and an import may exceed the store's
-/// limit by [`MAX_LENGTH`], as the last write to a full store may have.
-pub const LOCK_SAFE_SINCE: u32 = 5;
+pub const SINCE: u32 = 5;
 /// The maximum length of an encoded command, in bytes.
 pub const MAX_LENGTH: usize = (1 << 20) + MAX_KEY + MAX_VALUE + 128;
 
@@ -158,15 +155,10 @@ pub struct Import {
 }
 
 impl Import {
-    /// Encodes the command for nodes that know version [`SINCE`], or for a request to a server.
+    /// Encodes the command, for the log or for a request to a server.
     pub fn encode(&self) -> Bytes {
-        self.encode_for(SINCE)
-    }
-
-    /// Encodes the command with the latest rules that this version of commands has.
-    pub fn encode_for(&self, version: u32) -> Bytes {
         let mut out = BytesMut::new();
-        out.put_slice(&[VERSION, if version < LOCK_SAFE_SINCE { IMPORT } else { IMPORT_LOCK_SAFE }]);
+        out.put_slice(&[VERSION, IMPORT_LOCK_SAFE]);
         out.put_u64_le(self.id);
         match &self.step {
             Step::Begin(Begin { size, has_revisions, overwrite }) => {
@@ -188,6 +180,12 @@ impl Import {
             Step::Abort => out.put_u8(b'a'),
         }
         out.freeze()
+    }
+
+    /// Encodes the command with the first rules, which stored logs have.
+    #[cfg(test)]
+    pub(crate) fn encode_stored(&self) -> Bytes {
+        [&[VERSION, IMPORT], &self.encode()[2..]].concat().into()
     }
 
     /// Decodes a command without its items, or returns `None` if it is of another kind.

@@ -140,7 +140,7 @@ impl Machine {
             );
             return Err(Error::new(Code::InvalidArgument, text));
         }
-        // Nodes of an earlier version apply this transaction, or have done so long ago.
+        // A stored entry with estimated rules has taken effect on other nodes, so it must here too.
         for request in requests.filter(|request| !matches!(request, Request::RequestRange(_))) {
             self.execute_etcd(index, request)?;
         }

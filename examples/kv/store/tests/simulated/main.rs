@@ -12,13 +12,13 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_etcd::messages::{PutRequest, Write};
 use raft_host::simulation::{self, Simulation};
-use raft_kv_store::command::{KNOWN, etcd};
+use raft_kv_store::command::etcd;
 use raft_kv_store::machine::Replica;
 
 type Turn<'a> = simulation::Turn<'a, Replica>;
 
 fn encode(write: Write) -> Bytes {
-    etcd::encode_for(write, KNOWN).unwrap()
+    etcd::encode(write).unwrap()
 }
 
 fn key(rng: &mut Rng) -> Bytes {

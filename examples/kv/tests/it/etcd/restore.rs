@@ -93,7 +93,7 @@ fn backups_of_each_format_are_restored_and_other_files_are_refused() {
     {
         std::fs::write(path(&servers, "file"), content).unwrap();
         let (code, error) = run(&servers, &["restore", &path(&servers, "file")]).unwrap_err();
-        assert_eq!(code, 1, "scripts for 0.1.0 expect this code");
+        assert_eq!(code, 1);
         assert!(error.contains(reason) && all(&servers.clients[0]).kvs.is_empty(), "{error}");
     }
     for (format, lease) in [("3", 0), ("4", 7), ("5", 7)] {

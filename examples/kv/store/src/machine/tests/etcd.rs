@@ -11,14 +11,15 @@ use raft_etcd::messages::*;
 use raft_etcd::{Code, Error, Keys};
 
 use super::*;
+use crate::command::etcd::Rules;
 
 impl At {
     fn write(&mut self, write: Write) -> Result<Written, Error> {
-        self.write_for(write, command::KNOWN)
+        self.write_for(write, Rules::Bounded)
     }
 
-    fn write_for(&mut self, write: Write, version: u32) -> Result<Written, Error> {
-        command::etcd::answer(self.apply(&command::etcd::encode_for(write, version)?)).unwrap()
+    fn write_for(&mut self, write: Write, rules: Rules) -> Result<Written, Error> {
+        command::etcd::answer(self.apply(&command::etcd::encode_stored(write, rules)?)).unwrap()
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<Written, Error> {
@@ -140,7 +141,7 @@ fn the_answer_to_a_write_is_limited() {
     let delete = DeleteRangeRequest { key: bytes("1"), range_end: bytes("9"), prev_kv: true };
     let in_txn = txn(vec![Request::RequestDeleteRange(delete.clone())]);
     for write in [txn(vec![set("a"), read(0)]), in_txn, Write::DeleteRange(delete.clone())] {
-        assert_eq!(at.write_for(write.clone(), command::etcd::SINCE), Err(Error::REQUEST_TOO_LARGE));
+        assert_eq!(at.write_for(write.clone(), Rules::Estimated), Err(Error::REQUEST_TOO_LARGE));
         assert!(at.write(write).unwrap_err().text.starts_with("etcdserver: request is too large"));
     }
     assert_eq!(at.view().revision(), revision);

@@ -5,6 +5,7 @@ use raft_etcd::messages::*;
 use raft_etcd::{Error, Keys};
 
 use super::*;
+use crate::command::etcd::Rules;
 
 type State = BTreeMap<Bytes, KeyValue>;
 
@@ -528,8 +529,8 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
             }
             _ => {
                 let write = random.write();
-                let version = random.rng.u32(command::etcd::SINCE..=command::KNOWN);
-                let Ok(encoded) = command::etcd::encode_for(write.clone(), version) else { continue };
+                let rules = [Rules::Estimated, Rules::Measured, Rules::Bounded][random.rng.usize(..3)];
+                let Ok(encoded) = command::etcd::encode_stored(write.clone(), rules) else { continue };
                 let answer = command::etcd::answer(machine.apply(at, &encoded));
                 prop_assert_eq!(answer, Some(model.apply(index, &write)));
             }

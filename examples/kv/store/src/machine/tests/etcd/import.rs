@@ -33,7 +33,7 @@ fn steps(begin: Begin, items: &[Item], revision: i64) -> Vec<Step> {
 impl At {
     /// Takes a step, and continues from a snapshot.
     fn step(&mut self, id: u64, step: &Step) -> Result<Option<i64>, ImportError> {
-        let answer = self.answer(&Import { id, step: step.clone() }.encode());
+        let answer = self.answer(&Import { id, step: step.clone() }.encode_stored());
         self.0 = restored(&mut self.0);
         let Answer::Imported(result) = answer else { panic!("{answer:?}") };
         result
@@ -47,7 +47,7 @@ impl At {
     /// Imports by the latest rules. The other methods use the first ones, which old logs still have.
     fn import_latest(&mut self, steps: Vec<Step>) {
         for step in steps {
-            let answer = self.answer(&Import { id: 1, step }.encode_for(command::KNOWN));
+            let answer = self.answer(&Import { id: 1, step }.encode());
             assert!(matches!(answer, Answer::Imported(Ok(_)) | Answer::ImportedPartly(..)), "{answer:?}");
             self.0 = restored(&mut self.0);
         }
@@ -168,7 +168,7 @@ fn overwriting_takes_no_lock_from_its_holder() {
     let found: Vec<_> = at.kvs().iter().map(|kv| (kv.lease, kv.create_revision)).collect();
     assert_eq!(found, [(3, 101), (4, 100), (1, 3), (0, 2), (2, 4)]);
     assert!(at.view().leases().keys().eq(&[1, 2, 3, 4]));
-    let repeated = at.answer(&Import { id: 1, step: steps.pop().unwrap() }.encode_for(command::KNOWN));
+    let repeated = at.answer(&Import { id: 1, step: steps.pop().unwrap() }.encode());
     assert_eq!(repeated, Answer::ImportedPartly(102, Skipped { keys: 4, leases: 1 }));
 }
 
@@ -237,9 +237,9 @@ fn a_store_without_revisions_keeps_no_history_but_starts_above_the_jump() {
 
 #[test]
 fn an_update_keeps_the_cluster_id_and_backups_that_earlier_programs_read() {
-    for (version, shows_identity) in [(3, false), (4, true)] {
+    for (rules, shows_identity) in [(Rules::Measured, false), (Rules::Bounded, true)] {
         let mut at = At(Machine::new(), 0);
-        at.write_for(Write::Enable(EnableRequest {}), version).unwrap();
+        at.write_for(Write::Enable(EnableRequest {}), rules).unwrap();
         at.write(Write::Enable(EnableRequest {})).unwrap();
         at.import(&steps(NEW, &items(), 0)).unwrap();
         at.pass(1);
@@ -280,7 +280,7 @@ proptest! {
         };
         let mut at = At(Machine::new(), 0);
         for (number, next) in steps(NEW, &items(), 1_000).into_iter().enumerate() {
-            let mut command = Import { id: 1, step: next }.encode();
+            let mut command = Import { id: 1, step: next }.encode_stored();
             if number == step {
                 let _ = Machine::restore(&damage(snapshot(&mut at.0))[..]);
                 command = damage(command.to_vec()).into();

@@ -1,7 +1,6 @@
 //! The limit on the response to a transaction.
 
 use super::*;
-use crate::command::etcd::{MEASURED_SINCE, SINCE};
 
 const MIB: usize = 1 << 20;
 
@@ -63,7 +62,7 @@ fn a_transaction_with_too_large_a_response_changes_nothing() {
     at.set("a", "").unwrap();
     let before = state(&at);
     for (name, requests) in underestimated() {
-        let error = at.write_for(around(requests), MEASURED_SINCE).map(drop).expect_err(name);
+        let error = at.write_for(around(requests), Rules::Measured).map(drop).expect_err(name);
         assert_eq!(error.code, Code::InvalidArgument, "{name}: {error}");
         assert!(error.text.contains("(limit 33554432), so nothing was changed"), "{name}: {error}");
         assert!(state(&at) == before, "{name}");
@@ -77,7 +76,7 @@ fn a_transaction_of_the_earlier_version_keeps_its_effect_and_loses_its_response(
         let mut at = filled();
         at.set("a", "").unwrap();
         let revision = at.view().revision();
-        let error = at.write_for(around(requests), SINCE).map(drop).expect_err(name);
+        let error = at.write_for(around(requests), Rules::Estimated).map(drop).expect_err(name);
         assert_eq!(error.code, Code::Unknown, "{name}: {error}");
         assert!(error.text.starts_with("the transaction was applied"), "{name}: {error}");
         let exist = ["first", "last", "a"].map(|key| at.0.get(key.as_bytes()).is_some());
@@ -95,8 +94,8 @@ fn only_what_is_returned_counts() {
     ];
     let mut at = filled();
     for requests in overestimated {
-        assert_eq!(at.write_for(around(requests.clone()), SINCE), Err(Error::REQUEST_TOO_LARGE));
-        at.write_for(around(requests), MEASURED_SINCE).unwrap();
+        assert_eq!(at.write_for(around(requests.clone()), Rules::Estimated), Err(Error::REQUEST_TOO_LARGE));
+        at.write_for(around(requests), Rules::Measured).unwrap();
     }
 }
 

@@ -3,7 +3,6 @@
 use raft_etcd::check::{MAX_TXN_DEPTH, MAX_TXN_TOTAL};
 
 use super::*;
-use crate::command::etcd::{BOUNDED_SINCE, MEASURED_SINCE};
 
 fn key(n: usize) -> String {
     format!("k{n:05}")
@@ -146,7 +145,7 @@ fn a_transaction_with_too_much_work_changes_nothing() {
     ];
     for (name, requests) in expensive.clone() {
         let error =
-            at.write_for(txn([vec![set("a")], requests].concat()), BOUNDED_SINCE).map(drop).expect_err(name);
+            at.write_for(txn([vec![set("a")], requests].concat()), Rules::Bounded).map(drop).expect_err(name);
         assert_eq!(error.code, Code::InvalidArgument, "{name}");
         assert!(error.text.contains("(limit 1048576), so nothing was changed"), "{name}: {error}");
         assert_eq!((at.view().revision(), at.0.len()), (revision, 1_024), "{name}");
@@ -155,7 +154,7 @@ fn a_transaction_with_too_much_work_changes_nothing() {
 
     // Existing logs have such entries.
     let [(_, conditions), ..] = expensive;
-    at.write_for(txn([vec![set("a")], conditions].concat()), MEASURED_SINCE).unwrap();
+    at.write_for(txn([vec![set("a")], conditions].concat()), Rules::Measured).unwrap();
     assert!(at.0.get(b"a").is_some());
     at.write(txn(many(Request::RequestDeleteRange(delete_all())))).unwrap();
 }
