@@ -32,7 +32,7 @@ pub struct Options {
     #[arg(long, conflicts_with = "time", value_parser = clap::value_parser!(u64).range(1..))]
     pub writes: Option<u64>,
     /// Size of each written value.
-    #[arg(long, default_value_t = 128, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 128, value_name = "SIZE", value_parser = crate::size::bytes(1..=u64::MAX))]
     pub value_bytes: u64,
     /// Share of requests that are reads. They read keys that were written before.
     #[arg(long, default_value_t = 0, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]

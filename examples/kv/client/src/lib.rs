@@ -7,7 +7,7 @@
 //! * [`json_lines`]: reads streams of events
 //! * [`output`]: prints to standard output, and tolerates a closed pipe
 //! * [`ports`]: reserves ports for servers on this machine
-//! * [`time`]: parses durations on the command line
+//! * [`size`], [`time`]: parse sizes and durations on the command line
 
 #[cfg(not(unix))]
 compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
@@ -22,6 +22,7 @@ pub mod output;
 pub mod ports;
 mod program;
 mod signals;
+pub mod size;
 pub mod time;
 
 use std::pin::Pin;

@@ -5,27 +5,18 @@ use std::time::Duration;
 
 const DAY: u64 = 24 * 60 * 60 * 1_000;
 
-/// Parses a duration. Returns milliseconds.
-fn parse(text: &str, default_unit: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is not of the form 10s, 500ms or 2m");
-    let digits = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit = match unit.trim_start() {
-        "" => default_unit,
-        unit => unit,
-    };
-    let millis = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(wrong()),
-    };
-    if number.is_empty() {
-        return Err(wrong());
+/// Parses a duration, in which a bare number counts units of `unit` milliseconds. Returns milliseconds.
+fn parse(text: &str, unit: u64) -> Result<u64, String> {
+    if let Ok(number) = text.parse::<u64>() {
+        return Ok(number.saturating_mul(unit));
     }
-    // More than any limit.
-    Ok(number.parse().unwrap_or(u64::MAX).saturating_mul(millis))
+    match humantime::parse_duration(text) {
+        Ok(time) if time.subsec_nanos() % 1_000_000 != 0 => Err("must be whole milliseconds".to_owned()),
+        // The largest number exceeds any limit.
+        Ok(time) => Ok(time.as_millis().try_into().unwrap_or(u64::MAX)),
+        Err(humantime::DurationError::NumberOverflow) => Ok(u64::MAX),
+        Err(_) => Err(format!("`{text}` is not of the form 10s, 500ms or 2m")),
+    }
 }
 
 /// Parses the value of an option whose unit is the second.
@@ -33,7 +24,7 @@ fn parse(text: &str, default_unit: &str) -> Result<u64, String> {
 /// # Errors
 /// Returns an error if it isn't a duration, is zero, or exceeds a day.
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    match parse(text, "s")? {
+    match parse(text, 1_000)? {
         0 => Err("must be greater than zero".to_owned()),
         millis @ ..=DAY => Ok(Duration::from_millis(millis)),
         _ => Err("must not exceed one day".to_owned()),
@@ -44,7 +35,7 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
 pub fn millis(
     limits: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
-    move |text| match parse(text, "ms")? {
+    move |text| match parse(text, 1)? {
         millis if limits.contains(&millis) => Ok(millis),
         _ => Err(format!("must be from {} to {} ms", limits.start(), limits.end())),
     }
@@ -62,6 +53,8 @@ mod tests {
             ("2m", 120_000, 120_000),
             ("3", 3_000, 3),
             ("3 s", 3_000, 3_000),
+            ("1.5s", 1_500, 1_500),
+            ("1m 30s", 90_000, 90_000),
             ("1440m", DAY, DAY),
         ] {
             assert_eq!(seconds(text), Ok(Duration::from_millis(as_seconds)), "{text}");
@@ -71,11 +64,12 @@ mod tests {
 
     #[test]
     fn other_durations_are_refused_with_the_reason() {
-        for text in ["", "s", "-1s", "1.5s", "10 parsecs"] {
+        for text in ["", "s", "-1s", "1,5s", "10 parsecs"] {
             let reason = Err(format!("`{text}` is not of the form 10s, 500ms or 2m"));
             assert_eq!(seconds(text).map(drop), reason);
             assert_eq!(millis(1..=5)(text).map(drop), reason);
         }
+        assert_eq!(seconds("1500us"), Err("must be whole milliseconds".to_owned()));
         assert_eq!(seconds("0ms"), Err("must be greater than zero".to_owned()));
         for text in ["1441m", "18446744073709551615m", "99999999999999999999"] {
             assert_eq!(seconds(text), Err("must not exceed one day".to_owned()), "{text}");

@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use raft_kv_client::size;
 use raft_proto::NodeId;
 
-use super::limit::parse_size;
 use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id, talk};
 use crate::access::Grant;
 
@@ -100,10 +100,10 @@ pub(crate) struct ServeOptions {
     pub(crate) data_dir: PathBuf,
     /// Disk space that the data directory may use, such as 20GiB. Set this under a file system quota, which
     /// the node can't see. It then keeps its log short enough, and warns as on a volume of this size.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = size::bytes(1 << 20..=u64::MAX))]
     pub(crate) max_disk_bytes: Option<u64>,
-    /// Verify this many bytes of the data directory per second, in the background. 0 turns that off.
-    #[arg(long, default_value_t = 4 << 20, value_name = "BYTES")]
+    /// Verify this much of the data directory per second, in the background. 0 turns that off.
+    #[arg(long, default_value = "4MiB", value_name = "SIZE", value_parser = size::bytes(0..=u64::MAX))]
     pub(crate) verify_rate: u64,
     /// Serve clients over TLS, with the certificate in --raft-cert.
     #[arg(long, requires = "raft_cert")]

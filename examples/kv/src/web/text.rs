@@ -1,6 +1,12 @@
 //! Decoding of URLs.
 
-use std::fmt::{self, Write};
+use std::borrow::Cow;
+use std::fmt;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+/// All characters but the unreserved ones of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// An invalid part of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,21 +34,13 @@ impl fmt::Display for TextError {
 /// # Errors
 /// Returns [`TextError::Percent`] if a `%` isn't followed by two hexadecimal digits.
 pub(crate) fn decode(text: &str, plus_is_space: bool) -> Result<Vec<u8>, TextError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let mut digit = || rest.next().and_then(|digit| char::from(digit).to_digit(16));
-                let (Some(high), Some(low)) = (digit(), digit()) else { return Err(TextError::Percent) };
-                // Two hexadecimal digits: at most 255.
-                (high * 16 + low) as u8
-            }
-            b'+' if plus_is_space => b' ',
-            other => other,
-        });
+    // The decoder would keep a stray `%`, so two spellings would name the same key.
+    let has_digits = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(has_digits) {
+        return Err(TextError::Percent);
     }
-    Ok(bytes)
+    let spaced = (plus_is_space && text.contains('+')).then(|| text.replace('+', " "));
+    Ok(Cow::from(percent_decode_str(spaced.as_deref().unwrap_or(text))).into_owned())
 }
 
 /// Returns whether a query has this parameter, with any value unless one is given. Ignores other parameters.
@@ -65,15 +63,7 @@ pub(crate) fn encode(bytes: &[u8]) -> String {
             text.push_str(if dots || after_dots { "%2F" } else { "/" });
         }
         after_dots = dots;
-        for byte in segment {
-            match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                    text.push(char::from(*byte));
-                }
-                // Writing to a string can't fail.
-                _ => drop(write!(text, "%{byte:02X}")),
-            }
-        }
+        text.extend(percent_encode(segment, ESCAPED));
     }
     text
 }
