@@ -65,39 +65,31 @@ impl fmt::Display for CertificateError {
 
 impl std::error::Error for CertificateError {}
 
-/// Reads a text file, without the byte order mark that some editors write. Each line ends with `\n` or
-/// `\r\n`.
+/// Reads a text file in UTF-8, or in UTF-16 with a byte order mark. Removes that mark. Each line ends with
+/// `\n` or `\r\n`.
 ///
 /// # Errors
-/// Returns a message with the path if the file can't be read, or if it isn't in UTF-8.
+/// Returns a message with the path if the file can't be read, or if it isn't such text.
 pub fn read_text(path: &Path) -> Result<String, String> {
-    read(path, |bytes| {
-        let text = String::from_utf8(bytes).map_err(|error| {
-            let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-            let line = valid.filter(|byte| **byte == b'\n').count().saturating_add(1);
-            format!("line {line} has a character that isn't in UTF-8; save the file as UTF-8")
-        })?;
-        // Programs that come from old Macs end lines with `\r` alone.
-        Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    let is_wrong = |it: &char| (it.is_control() && *it != '\t') || ['\u{fffd}', '\u{feff}'].contains(it);
+    read(path, |text| {
+        for (number, line) in (1..).zip(text.lines()) {
+            if let Some(char) = line.trim_end().chars().find(is_wrong) {
+                return Err(format!(
+                    "line {number} has the character {char:?}; save the file as UTF-8, with the line ends of \
+                     Unix or Windows"
+                ));
+            }
+        }
+        Ok(text.to_owned())
     })
 }
 
-/// Reads a file and removes the byte order mark. Adds the path to errors.
-fn read<T>(path: &Path, parse: impl FnOnce(Vec<u8>) -> Result<T, String>) -> Result<T, String> {
+/// Reads and decodes a file, with U+FFFD in place of invalid bytes. Adds the path to errors.
+fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string());
-    let text = bytes.and_then(|mut bytes| {
-        if bytes.starts_with(b"\xef\xbb\xbf") {
-            bytes.drain(..3);
-        }
-        match bytes.as_slice() {
-            // Without a mark, the text begins with a character of ASCII and its empty half.
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => {
-                Err("the file is in UTF-16, as some Windows programs write it; save it as UTF-8".to_owned())
-            }
-            _ => Ok(bytes),
-        }
-    });
-    text.and_then(parse).map_err(|why| format!("{}: {why}", path.display()))
+    let parsed = bytes.and_then(|bytes| parse(&encoding_rs::UTF_8.decode(&bytes).0));
+    parsed.map_err(|why| format!("{}: {why}", path.display()))
 }
 
 #[cfg(test)]
@@ -120,14 +112,15 @@ mod tests {
     }
 
     #[test]
-    fn text_has_no_mark_and_names_its_encoding() {
+    fn text_is_decoded_or_the_wrong_character_is_named() {
         assert_eq!(written(b"\xef\xbb\xbfid = 1\r\n", read_text).unwrap(), "id = 1\r\n");
-        assert_eq!(written(b"id = 1\rhttps = true\r", read_text).unwrap(), "id = 1\nhttps = true\n");
+        assert_eq!(written(&utf_16("\u{feff}# Jürgen\n"), read_text).unwrap(), "# Jürgen\n");
         assert_eq!(written(b"", read_text).unwrap(), "");
         for (content, why) in [
-            (utf_16("\u{feff}id = 1"), "UTF-16"),
-            (utf_16("id = 1"), "UTF-16"),
+            (utf_16("id = 1"), r"line 1 has the character '\0'"),
+            (b"# one\rid = 1\r".to_vec(), r"line 1 has the character '\r'"),
             (b"# one\n# J\xfcrgen".to_vec(), "line 2"),
+            ("id = 1\n\u{feff}https = true".into(), r"line 2 has the character '\u{feff}'"),
         ] {
             assert!(written(&content, read_text).unwrap_err().contains(why), "{content:?}");
         }

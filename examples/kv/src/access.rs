@@ -61,7 +61,7 @@ impl Tokens {
 
     pub(crate) fn parse(text: &str) -> Result<Tokens, (usize, &'static str)> {
         let mut tokens = Vec::new();
-        for (number, line) in (1..).zip(text.lines().map(|line| line.trim_start_matches('\u{feff}').trim())) {
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -250,7 +250,6 @@ mod tests {
             "admin aaaaaaaaaaaa#aaa\nread two words, or more",
             "admin aaaaaaaaaaaa#aaa # alice\r\n\r\nread  two words, or more \r\n# the end",
             "\tadmin\taaaaaaaaaaaa#aaa\t# alice # bob\n  # more\nread two words, or more",
-            "admin aaaaaaaaaaaa#aaa\n\u{feff}read two words, or more",
             "admin\taaaaaaaaaaaa#aaa\talice\t\nread\ttwo words, or more\t\t",
         ] {
             let tokens = Tokens::parse(text).map_err(|(line, why)| format!("{line}: {why}")).unwrap();

@@ -60,7 +60,7 @@ impl Lab {
         json!({ "tours": tours::all() })
     }
 
-    /// Returns the [frames](raft_page::view) from one time to another, in seconds: `{"frames": [...], "error":
+    /// Returns the [frames](crate::view) from one time to another, in seconds: `{"frames": [...], "error":
     /// null}`. The error is the reason if the run ends early.
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rustls::pki_types::pem::PemObject;
+use pem::{Pem, PemError};
+use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use webpki::{EndEntityCert, Error, KeyUsage};
 
@@ -14,13 +15,10 @@ use super::read;
 /// # Errors
 /// Returns a message with the path if the file has no certificate, or a damaged one.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    read(path, |bytes| {
-        let sections = Section::all(&bytes, "openssl x509")?;
-        let is_cert = |section: &&Section| ["CERTIFICATE", "X509 CERTIFICATE"].contains(&&*section.label);
-        let certs: Result<Vec<_>, String> =
-            sections.iter().filter(is_cert).map(|section| section.decode("CERTIFICATE")).collect();
-        certs
-            .and_then(|certs| if certs.is_empty() { Err(lacks("certificate", &sections)) } else { Ok(certs) })
+    read(path, |text| {
+        let sections = sections(text, "openssl x509")?;
+        let certs: Vec<_> = sections.iter().filter_map(object).collect();
+        if certs.is_empty() { Err(lacks("certificate", &sections)) } else { Ok(certs) }
     })
 }
 
@@ -43,18 +41,13 @@ pub fn earliest_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
 /// # Errors
 /// Returns a message with the path if the file has no key, or one that is damaged or needs a passphrase.
 pub fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    read(path, |bytes| {
-        let sections = Section::all(&bytes, "openssl pkey")?;
-        let is_key = |section: &&Section| {
-            ["PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY"].contains(&&*section.label)
-        };
-        // The second form is a header of older files.
-        let is_locked = |section: &&Section| {
-            section.label == "ENCRYPTED PRIVATE KEY" || section.body.contains(",ENCRYPTED")
-        };
-        match sections.iter().find(|section| is_key(section) && !is_locked(section)) {
-            Some(key) => key.decode(&key.label),
-            None if sections.iter().any(|section| is_locked(&section)) => {
+    // The second form is that of OpenSSL's traditional format.
+    let is_locked = |it: &Pem| it.tag() == "ENCRYPTED PRIVATE KEY" || it.headers().get("DEK-Info").is_some();
+    read(path, |text| {
+        let sections = sections(text, "openssl pkey")?;
+        match sections.iter().filter(|section| !is_locked(section)).find_map(object) {
+            Some(key) => Ok(key),
+            None if sections.iter().any(is_locked) => {
                 Err("the key has a passphrase, which a server can't ask for; save it without one: \
                      `openssl pkey -in FILE -out NEW-FILE`"
                     .to_owned())
@@ -64,48 +57,38 @@ pub fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     })
 }
 
-/// A part of a PEM file, between `-----BEGIN LABEL-----` and `-----END LABEL-----`.
-struct Section {
-    label: String,
-    body: String,
-}
-
-impl Section {
-    /// Finds the sections, even if line breaks are missing or written as `\n`, as in a variable or in JSON.
-    /// `tool` converts other formats.
-    fn all(bytes: &[u8], tool: &str) -> Result<Vec<Section>, String> {
-        // The text around the sections is a comment, in any encoding.
-        let text = String::from_utf8_lossy(bytes).replace("\\r", "").replace("\\n", "\n");
-        let (mut sections, mut rest) = (Vec::new(), text.as_str());
-        while let Some((_, begin)) = rest.split_once("-----BEGIN ") {
-            let cut = || "the last lines are missing; copy the file again".to_owned();
-            let (label, body) = begin.split_once("-----").ok_or_else(cut)?;
-            let (body, after) = body.split_once(&format!("-----END {label}-----")).ok_or_else(cut)?;
-            sections.push(Section { label: label.to_owned(), body: body.to_owned() });
-            rest = after;
-        }
-        if bytes.trim_ascii().is_empty() {
-            return Err("the file is empty".to_owned());
-        }
-        if sections.is_empty() {
-            return Err(format!(
-                "the file isn't in the PEM format, which has a line `-----BEGIN …-----`; convert it: \
-                 `{tool} -in FILE -out NEW-FILE`"
-            ));
-        }
+/// Returns the sections of a file. `tool` is the command that converts other formats.
+fn sections(text: &str, tool: &str) -> Result<Vec<Pem>, String> {
+    let sections = pem::parse_many(text).map_err(|error| {
+        let why = match error {
+            // This error would show a part of a key.
+            PemError::InvalidHeader(_) => "a blank line is inside a section".to_owned(),
+            error => error.to_string(),
+        };
+        format!("the file is damaged ({why}); copy it again, with its line breaks")
+    })?;
+    // The parser ignores a last section without an end.
+    if sections.len() < text.matches("-----BEGIN ").count() {
+        Err("the last lines are missing; copy the file again".to_owned())
+    } else if text.trim().is_empty() {
+        Err("the file is empty".to_owned())
+    } else if sections.is_empty() {
+        Err(format!(
+            "the file isn't in the PEM format, which has a line `-----BEGIN …-----`; convert it: \
+             `{tool} -in FILE -out NEW-FILE`"
+        ))
+    } else {
         Ok(sections)
     }
-
-    fn decode<T: PemObject>(&self, label: &str) -> Result<T, String> {
-        let body: String = self.body.split_whitespace().collect();
-        let pem = format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n");
-        T::from_pem_slice(pem.as_bytes())
-            .map_err(|error| format!("the {} is damaged ({error}); copy it again", label.to_lowercase()))
-    }
 }
 
-fn lacks(wanted: &str, sections: &[Section]) -> String {
-    let found: Vec<String> = sections.iter().map(|section| section.label.to_lowercase()).collect();
+/// Returns the content of a section, if its label is one of this type.
+fn object<T: PemObject>(section: &Pem) -> Option<T> {
+    T::from_pem(SectionKind::try_from(section.tag().as_bytes()).ok()?, section.contents().to_vec())
+}
+
+fn lacks(wanted: &str, sections: &[Pem]) -> String {
+    let found: Vec<String> = sections.iter().map(|section| section.tag().to_lowercase()).collect();
     format!("the file has no {wanted}, but: {}", found.join(", "))
 }
 
@@ -122,14 +105,13 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         let cert = rcgen::CertificateParams::default().self_signed(&key).unwrap();
         let [pem, secret] = [cert.pem(), key.serialize_pem()].map(|it| it.replace('\r', ""));
-        let forms: [(&str, Form); 9] = [
+        let forms: [(&str, Form); 8] = [
             ("as written", |pem| pem.to_owned()),
             ("with a byte order mark", |pem| format!("\u{feff}{pem}")),
             ("with the line ends of Windows", |pem| pem.replace('\n', "\r\n")),
             ("without the last line end", |pem| pem.trim_end().to_owned()),
             ("on one line", |pem| pem.replace('\n', "")),
             ("on one line, with spaces", |pem| pem.replace('\n', " ")),
-            ("as in JSON", |pem| format!("\"{}\"", pem.replace('\n', "\\n"))),
             ("indented", |pem| pem.replace('\n', "\n    ")),
             ("after a comment", |pem| format!("# ours\nsubject=CN = x\n{pem}")),
         ];
@@ -141,6 +123,7 @@ mod tests {
         }
         let joined = format!("{}{pem}", pem.trim_end());
         assert_eq!(written(joined.as_bytes(), read_certificates).unwrap().len(), 2);
+        assert_eq!(written(&utf_16(&format!("\u{feff}{pem}")), read_certificates).unwrap().len(), 1);
         let latin = [b"# J\xfcrgen\n", pem.as_bytes()].concat();
         assert_eq!(written(&latin, read_certificates).unwrap().len(), 1);
     }
@@ -151,13 +134,16 @@ mod tests {
         let cert = rcgen::CertificateParams::default().self_signed(&key).unwrap();
         let [pem, secret] = [cert.pem(), key.serialize_pem()].map(|it| it.replace('\r', ""));
         let passphrase = secret.replace("PRIVATE", "ENCRYPTED PRIVATE");
-        let old = secret.replace("KEY-----\nM", "KEY-----\nProc-Type: 4,ENCRYPTED\n\nM");
+        let old =
+            secret.replace("KEY-----\nM", "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nM");
         for (content, why) in [
             (b"".to_vec(), "empty"),
             (b" \n".to_vec(), "empty"),
             (secret.clone().into_bytes(), "no certificate, but: private key"),
             (cert.der().to_vec(), "openssl x509 -in"),
-            (utf_16(&pem), "UTF-16"),
+            (pem.replace('\n', "\\n").into_bytes(), "with its line breaks"),
+            (pem.replace('\n', "\n\n").into_bytes(), "a blank line"),
+            (format!("{pem}{}", &pem[..pem.len() / 2]).into_bytes(), "last lines are missing"),
             (pem.as_bytes()[..pem.len() / 2].to_vec(), "last lines are missing"),
             (pem.replace("MII", "M!I").into_bytes(), "damaged"),
         ] {

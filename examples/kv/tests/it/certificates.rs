@@ -141,9 +141,6 @@ impl Files {
 
 const DAY: i64 = 86_400;
 
-/// A note about a file that openssl can't read.
-const MARKED: &str = "the file begins with a byte order mark";
-
 #[test]
 fn a_check_refuses_certificates_that_other_nodes_refuse() {
     let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--https"]));
@@ -152,7 +149,7 @@ fn a_check_refuses_certificates_that_other_nodes_refuse() {
     check.args(&cluster.nodes[0].arguments).arg("--check");
     files.sign(1, -1..1);
     let output = check.run();
-    assert!(output.code == 0 && !output.text().contains(MARKED), "{output:?}");
+    assert_eq!(output.code, 0, "{output:?}");
     for (node, days, why) in [
         (1, -9..-3, "expired 3 days ago"),
         (1, 3..9, "isn't valid yet"),
@@ -163,7 +160,7 @@ fn a_check_refuses_certificates_that_other_nodes_refuse() {
     }
     files.sign(1, -1..1);
     files.mark_authority();
-    check.reports(0, &format!("ca.pem: {MARKED}"));
+    check.succeeds();
     fs::copy(Files::new().path("ca"), files.path("ca")).unwrap();
     check.reports(2, "didn't sign this certificate");
     fs::write(files.path("ca"), "").unwrap();
@@ -182,7 +179,6 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     files.mark_authority();
     node.start();
     node.wait_log(&["other nodes refuse this node's certificate"]);
-    node.wait_log(&[MARKED]);
     wait_until("the metrics have the date", || {
         let metrics = node.get("/metrics").map(|response| response.text().to_owned());
         metrics.is_ok_and(|text| text.contains("\nraft_certificate_expires_timestamp_seconds "))

@@ -39,7 +39,8 @@ fn files_are_accepted_in_all_forms_or_the_form_is_named() {
         ("as written", |text| text.into()),
         ("with a byte order mark", |text| format!("\u{feff}{text}").into()),
         ("with the line ends of Windows", |text| text.replace('\n', "\r\n").into()),
-        ("with the line ends of old Macs", |text| text.replace('\n', "\r").into()),
+        // As `>` writes it in PowerShell.
+        ("in UTF-16", |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()),
         ("without the last line end", |text| text.trim_end().into()),
         ("with spaces", |text| text.replace('\n', " \t\n").into()),
     ];
@@ -47,15 +48,14 @@ fn files_are_accepted_in_all_forms_or_the_form_is_named() {
     for (name, form) in forms {
         assert_eq!(check(&form(SETTINGS), &form(TOKENS), &trusted), None, "{name}");
     }
-    // As `>` writes it in PowerShell.
-    let utf_16 =
-        |text: &str| [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
-    let (settings, tokens): (Vec<u8>, Vec<u8>) = (utf_16(SETTINGS), utf_16(TOKENS));
-    for (settings, tokens, file) in
-        [(&settings[..], TOKENS.as_bytes(), "node.toml"), (SETTINGS.as_bytes(), &tokens, "tokens")]
-    {
+    let in_latin_1 = |text: &str| [text.as_bytes(), b"# J\xfcrgen"].concat();
+    let (settings, tokens) = (in_latin_1(SETTINGS), in_latin_1(TOKENS));
+    for (settings, tokens, file) in [
+        (&settings[..], TOKENS.as_bytes(), "node.toml: line 8"),
+        (SETTINGS.as_bytes(), &tokens, "tokens: line 3"),
+    ] {
         let error = check(settings, tokens, &trusted).unwrap();
-        assert!(error.contains(&format!("{file}: the file is in UTF-16")), "{error}");
+        assert!(error.contains(file) && error.contains("save the file as UTF-8"), "{error}");
     }
 }
 
@@ -93,8 +93,8 @@ fn flags_can_be_set_by_variables() {
 fn nobody_needs_to_read_the_warnings() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("node.toml"), SETTINGS).unwrap();
-    // The server mentions the byte order mark, and warns that others can read the file.
-    fs::write(dir.path().join("tokens"), format!("\u{feff}{TOKENS}")).unwrap();
+    // The server warns that others can read the file.
+    fs::write(dir.path().join("tokens"), TOKENS).unwrap();
     fs::set_permissions(dir.path().join("tokens"), Permissions::from_mode(0o644)).unwrap();
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

@@ -27,8 +27,8 @@ impl Service {
         while self.node.command_version() < version {
             if Instant::now() >= deadline {
                 let view = self.node.view();
-                let text = "the cluster hasn't enabled this command yet: start and upgrade all members, and end \
-                    a hold with `raft-kv upgrade confirm`";
+                let text = "the cluster hasn't enabled this command yet: start and upgrade all members, and \
+                    end a hold with `raft-kv upgrade confirm`";
                 let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
                 return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
             }

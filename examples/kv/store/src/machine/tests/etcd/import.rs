@@ -236,7 +236,7 @@ fn a_store_without_revisions_keeps_no_history_but_starts_above_the_jump() {
 }
 
 #[test]
-fn an_update_keeps_the_cluster_id_and_backups_that_earlier_programs_read() {
+fn an_upgrade_keeps_the_cluster_id_and_the_format_of_backups() {
     for (rules, shows_identity) in [(Rules::Measured, false), (Rules::Bounded, true)] {
         let mut at = At(Machine::new(), 0);
         at.write_for(Write::Enable(EnableRequest {}), rules).unwrap();
