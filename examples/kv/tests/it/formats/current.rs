@@ -13,6 +13,9 @@ use raft_kv::backup;
 use raft_kv::command::{ClientId, Command, Operation, Session};
 use raft_kv::machine::{Machine, Outcome};
 
+use crate::harness::{Cluster, request, wait_until};
+use crate::output::Run;
+
 /// Returns the directories that `make` has made.
 fn kept() -> Vec<PathBuf> {
     let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
@@ -124,5 +127,27 @@ async fn data_directories_of_each_format_can_be_opened() {
         let links = node.links();
         assert_eq!(links[0].raft_addr.as_deref(), Some("127.87.0.2:7101"));
         node.stop().await.unwrap();
+    }
+}
+
+/// A directory may have enabled only earlier commands, and its learner never connects to report a version.
+#[test]
+fn a_server_grants_locks_and_restores_on_data_of_each_format() {
+    for kept in kept() {
+        let ((dir, _), mut cluster) = (copy_of(&kept), Cluster::new(1, &[]));
+        let node = &mut cluster.nodes[0];
+        let etcd = node.serve_etcd();
+        node.use_dir(dir.path());
+        node.start();
+        for (path, body) in [
+            ("/v3/maintenance/alarm", r#"{"action": "DEACTIVATE", "memberID": 1, "alarm": "NOSPACE"}"#),
+            ("/v3/lock/lock", r#"{"name": "Z2F0ZQ=="}"#),
+        ] {
+            wait_until(&format!("{path} in {}", kept.display()), || {
+                request(etcd, "POST", path, &[], body.as_bytes()).is_ok_and(|it| it.status == 200)
+            });
+        }
+        node.command(&["restore", "--overwrite", kept.join("backup").to_str().unwrap()]).succeeds();
+        node.kill();
     }
 }
