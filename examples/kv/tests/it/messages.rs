@@ -58,6 +58,7 @@ fn the_troubleshooting_page_explains_every_message() {
     for path in sources {
         let code = fs::read_to_string(&path).unwrap();
         let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = code.replace("compile_error!(", "");
         for level in ["warn!(", "error!("] {
             messages.extend(code.split(level).skip(1).map(|rest| literals(rest).swap_remove(0)));
         }
