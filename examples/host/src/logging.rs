@@ -1,4 +1,4 @@
-//! Loggers for [`Settings::log`](crate::Settings::log). Any other [`slog`] logger works too.
+//! Loggers for [`Settings::log`](crate::NodeSettings::log). Any other [`slog`] logger works too.
 //!
 //! Release builds omit the levels `Debug` and `Trace`, unless you enable slog's feature
 //! `release_max_level_trace`.

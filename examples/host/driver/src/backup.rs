@@ -22,7 +22,7 @@
 //! the others without any files, and add them to each group.
 
 mod error;
-mod format;
+pub(crate) mod format;
 mod history;
 mod new_cluster;
 mod progress;
@@ -30,7 +30,7 @@ mod recovery;
 mod staging;
 
 pub use error::BackupError;
-pub use format::{Summary, Writer, verify};
+pub use format::{Summary, verify};
 pub use history::History;
 pub use new_cluster::NewCluster;
 pub use progress::Progress;

@@ -27,13 +27,14 @@ mod tests;
 
 #[doc(no_inline)]
 pub use crate::driver::{AdminError, Changed, Member, Status, View};
+pub use crate::request::write_policy::WritePolicy;
 pub use engine::polling::Action;
 pub use engine::polling::network::datagram::{Datagram, Lane};
 pub use engine::status::Backlog;
 pub use error::StartError;
 pub use handle::{Input, Node};
 pub use job::{Done, Job, JobKind};
-pub use request::{Request, WritePolicy};
+pub use request::Request;
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};
 pub use state::ticks::uptime;

@@ -12,8 +12,6 @@
 //!
 //! # The steps
 //!
-//! A [`Node`](crate::Node) takes these steps by itself.
-//!
 //! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::Marks::store) it.
 //! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
 //!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].
@@ -32,12 +30,11 @@ use std::fmt;
 use bytes::Bytes;
 use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
 
-pub use crate::disk::internal::Manifest;
-use crate::disk::internal::Membership;
+use crate::disk::internal::{Manifest, Membership};
 use crate::disk::{GroupId, GroupList, Uid};
 
 /// The number of repairs whose files a node keeps. It makes no further repair until an operator removes some.
-pub const MAX_SET_ASIDE: usize = 3;
+pub(crate) const MAX_SET_ASIDE: usize = 3;
 
 /// The number of ticks within which all groups must confirm their majority.
 const ROUND_TICKS: u64 = 100;
@@ -48,8 +45,7 @@ const DISCOVERY_TICKS: u64 = 25;
 
 /// The reason why a node keeps its files in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Wait {
+pub(crate) enum Wait {
     /// The node still learns which groups it belongs to.
     Listening,
     /// This group hasn't confirmed a healthy majority without the node.
@@ -93,7 +89,7 @@ impl fmt::Display for Wait {
 
 /// A node that waits for a healthy majority. See the [module](self).
 #[derive(Debug)]
-pub struct Repair {
+pub(crate) struct Repair {
     me: NodeId,
     directory: Option<Uid>,
     manifest: Manifest,
@@ -117,7 +113,7 @@ pub struct Repair {
 impl Repair {
     /// Begins to wait. `directory` is the identity of the data directory, if it is readable. `sets_aside` is
     /// the number of earlier repairs whose files the node keeps. `seed` must differ at each start.
-    pub fn new(
+    pub(crate) fn new(
         me: NodeId,
         directory: Option<Uid>,
         mut manifest: Manifest,
@@ -145,7 +141,7 @@ impl Repair {
 
     /// Returns whether a peer belongs to this node's cluster, given the identity of the peer's cluster and
     /// the data directory that it has recorded for this node.
-    pub fn admits(&self, cluster: Option<Uid>, recorded: Option<Uid>) -> bool {
+    pub(crate) fn admits(&self, cluster: Option<Uid>, recorded: Option<Uid>) -> bool {
         match self.manifest.cluster {
             Some(own) => cluster == Some(own),
             None => cluster.is_some() && self.directory.zip(recorded).is_none_or(|(own, other)| own == other),
@@ -157,14 +153,9 @@ impl Repair {
         self.directory.is_some()
     }
 
-    /// Updates the number of earlier repairs whose files the node keeps.
-    pub fn set_sets_aside(&mut self, count: usize) {
-        self.sets_aside = count;
-    }
-
     /// Counts a tick. Returns whether a new round begins. Then reconnect to the peers, which wakes their
     /// sleeping groups.
-    pub fn tick(&mut self) -> bool {
+    pub(crate) fn tick(&mut self) -> bool {
         self.ticks = self.ticks.saturating_add(1);
         self.asked.clear();
         let is_new_round = self.ticks.is_multiple_of(ROUND_TICKS);
@@ -175,7 +166,7 @@ impl Repair {
     }
 
     /// Handles a message from an admitted peer. Returns a message to send to it.
-    pub fn step(&mut self, group: GroupId, message: &Message) -> Option<Message> {
+    pub(crate) fn step(&mut self, group: GroupId, message: &Message) -> Option<Message> {
         if self.list.as_ref().is_some_and(|list| list.is_deleted(group)) {
             return None;
         }
@@ -204,14 +195,14 @@ impl Repair {
 
     /// Returns the requests to send to a peer when it connects, in case it leads a group that has removed
     /// this node and so doesn't contact it. Send none to a peer with [protocol](crate::driver::PROTOCOL) 0.
-    pub fn requests(&mut self, to: NodeId) -> Vec<(GroupId, Message)> {
+    pub(crate) fn requests(&mut self, to: NodeId) -> Vec<(GroupId, Message)> {
         self.expects_list = true;
         self.unconfirmed().map(|group| (group, self.request(to))).collect()
     }
 
     /// Handles a peer's reply to `Relay::ListGroups`, which you must send together with the
     /// [`requests`](Repair::requests). Returns further requests for that peer.
-    pub fn on_groups(&mut self, from: NodeId, list: GroupList) -> Vec<(GroupId, Message)> {
+    pub(crate) fn on_groups(&mut self, from: NodeId, list: GroupList) -> Vec<(GroupId, Message)> {
         let known = self.list.get_or_insert_default();
         known.merge(list);
         self.manifest.groups.retain(|group, _| !known.is_deleted(GroupId(*group)));
@@ -242,7 +233,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns the reason if the node must wait.
-    pub fn verdict(&self) -> Result<Manifest, Wait> {
+    pub(crate) fn verdict(&self) -> Result<Manifest, Wait> {
         let listened = match self.contacted {
             Some(since) => self.ticks - since,
             None if self.ticks < DISCOVERY_TICKS => 0,

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use raft_driver::GroupId;
 use raft_driver::health::NodeHealth;
-use raft_driver::internal::{AnyRequest, Attempt, Group, HostEvent};
+use raft_driver::internal::{AnyRequest, Attempt, Group, HostEvent, oneshot};
 use raft_driver::node::StartError;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::shared_group::SharedGroup;

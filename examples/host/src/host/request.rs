@@ -1,8 +1,8 @@
 //! The call that a service on the leader answers.
 
 use bytes::Bytes;
+use raft_driver::internal::oneshot;
 use raft_proto::NodeId;
-use tokio::sync::oneshot;
 
 /// The maximum size of a service's request and of its reply, in bytes.
 pub(super) const MAX_CALL: usize = 1 << 20;

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
-use raft_driver::driver::{Applied, Read, Status, View, Write, WriteError};
-use raft_driver::internal::{Engine, HostEvent, NewMachine, Packet, PeerEvent, Query, Start};
+use raft_driver::driver::{Applied, Status, View, WriteError};
+use raft_driver::internal::{
+    Engine, HostEvent, NewMachine, Packet, PeerEvent, Query, Read, Relay, Start, Write, oneshot,
+};
 use raft_driver::node::uptime;
 use raft_driver::{GroupId, StateMachine, WriteSnapshot};
 use raft_proto::{
@@ -19,7 +21,6 @@ use raft_proto::{
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::sync::oneshot;
 
 use super::input::LoopInput;
 use super::lifecycle::launch::Parts;
@@ -74,7 +75,7 @@ fn received(message: Message) -> PeerEvent {
     PeerEvent::Packet(message.from, Packet::Message(GroupId::FIRST, message))
 }
 
-/// Node 1 of three, the leader of term 1, with one entry. The test plays the other nodes.
+/// Node 1 of three, the leader of term 1, with two entries. The test plays the other nodes.
 struct Leader {
     event_loop: EventLoop,
     writer: DiskWriter,
@@ -90,10 +91,14 @@ impl Leader {
         leader.campaign();
         leader.write();
         leader.receive(2, Body::RequestVoteReply(VoteReply::Granted));
-        leader.write();
-        for peer in [2, 3] {
-            leader.acknowledge(peer, 1);
+        // The leader's empty entry, and the one that identifies its term.
+        for index in [1, 2] {
+            leader.write();
+            [2, 3].into_iter().for_each(|peer| leader.acknowledge(peer, index));
+            leader.write();
+            leader.turn(vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))]);
         }
+        assert_eq!(leader.status().applied, 2);
         leader
     }
 
@@ -105,9 +110,8 @@ impl Leader {
         // dropped.
         let members = (1..=3).map(|id| (id, format!("127.0.0.1:{id}")));
         let log = slog::Logger::root(slog::Discard, slog::o!());
-        let mut settings = Settings { pre_vote, vouch: true, log, ..Settings::new(1, dir.path(), members) };
-        // Its entry would shift the indexes.
-        settings.protections.detect_divergence = false;
+        let mut settings = Settings::new(1, dir.path(), members);
+        (settings.pre_vote, settings.vouch, settings.log) = (pre_vote, true, log);
         let mut disk = settings.open_disk().unwrap();
         disk.writer.bootstrap(settings.for_node().initial_voters().unwrap()).unwrap();
         let now = uptime();
@@ -236,7 +240,7 @@ fn writes_that_arrive_during_a_flush_share_the_next_one() {
     assert_eq!(leader.flushes(), flushes + 1, "one flush for thirty writes");
     // With the acknowledgement of one other node, all of them are committed.
     leader.acknowledge(3, last + 30);
-    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
+    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().unwrap().is_ok()));
 }
 
 /// The log since the last snapshot can have several gigabytes.
@@ -246,11 +250,8 @@ fn a_node_responds_while_it_applies_a_long_log() {
     let first = leader.status().last;
     for number in 0..40 {
         // A follower's writes don't wait for admission on the leader.
-        let relay = raft_driver::driver::Relay::Propose {
-            id: number,
-            term: Term::new(1),
-            commands: vec![vec![0; 1 << 20].into()],
-        };
+        let relay =
+            Relay::Propose { id: number, term: Term::new(1), commands: vec![vec![0; 1 << 20].into()] };
         let packet = PeerEvent::Packet(id(2), Packet::Relay(GroupId::FIRST, relay));
         leader.turn(vec![LoopInput::Event(HostEvent::Peer(packet))]);
         leader.turn(vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))]);
@@ -282,10 +283,10 @@ fn a_leader_replicates_and_commits_before_its_own_disk_write_is_done() {
     assert_eq!(leader.status().commit, last + 5);
     assert_eq!(leader.flushes(), flushes, "none of the entries is on this node's disk yet");
     // A node applies only entries on its own disk.
-    assert!(answers.iter_mut().all(|answer| answer.try_recv().is_err()));
+    assert!(answers.iter_mut().all(|answer| answer.try_recv() == Ok(None)));
     leader.write();
     assert_eq!(leader.flushes(), flushes + 1);
-    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
+    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().unwrap().is_ok()));
 }
 
 #[test]
@@ -301,7 +302,7 @@ fn the_next_turn_is_delayed_only_while_many_requests_wait() {
     assert_eq!(pause(&leader), Duration::from_millis(1));
     leader.write();
     leader.acknowledge(2, last + 1008);
-    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
+    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().unwrap().is_ok()));
     assert_eq!(pause(&leader), Duration::ZERO);
 }
 
@@ -317,7 +318,7 @@ fn the_commit_index_waits_for_the_next_write() {
         Message { from: id(2), to: id(1), term: Term::new(1), body: Body::AppendEntriesReply(acknowledged) };
     leader.event_loop.turn(leader.now, &mut vec![received(reply)], &mut vec![]).unwrap();
     leader.apply();
-    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
+    assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().unwrap().is_ok()));
     assert!(!leader.writer.queue.has_work());
     leader.propose(1);
     assert_eq!(leader.writer.queue.write_next().unwrap().batches.len(), 2);
@@ -347,14 +348,14 @@ fn a_lease_ends_while_the_machine_sleeps() {
         answered
     };
     let mut first = read(&mut leader);
-    assert!(first.try_recv().is_err(), "there is no lease yet");
+    assert_eq!(first.try_recv(), Ok(None), "there is no lease yet");
     // The first round of heartbeats has the number 1, and the follower promises for 10 ticks.
     let context = Bytes::from([&1_u64.to_be_bytes()[..], &10_u32.to_be_bytes()].concat());
     leader.receive(2, Body::HeartbeatReply(HeartbeatReply { context }));
-    assert_eq!(first.try_recv(), Ok(Ok(())));
-    assert_eq!(read(&mut leader).try_recv(), Ok(Ok(())), "the lease confirms it at once");
+    assert_eq!(first.try_recv(), Ok(Some(Ok(()))));
+    assert_eq!(read(&mut leader).try_recv(), Ok(Some(Ok(()))), "the lease confirms it at once");
     leader.now += Duration::from_secs(2);
-    assert_ne!(read(&mut leader).try_recv(), Ok(Ok(())));
+    assert_ne!(read(&mut leader).try_recv(), Ok(Some(Ok(()))));
 }
 
 /// While the machine sleeps, a node that voted can lose its disk, and help another leader to commit.
@@ -388,7 +389,7 @@ fn an_acknowledgement_is_sent_as_soon_as_its_write_is_durable() {
             payload: Payload::Normal(Bytes::from_static(b"x")),
         };
         let prev =
-            LogPosition { term: Term::new(if from == 2 { 1 } else { 2 }), index: Index::new(from - 1) };
+            LogPosition { term: Term::new(if from == 3 { 1 } else { 2 }), index: Index::new(from - 1) };
         let entries: Entries = (from..from + count).map(entry).collect();
         let body = Body::AppendEntries(AppendEntries { prev, entries, commit: Index::new(1) });
         let message = Message { from: id(2), to: id(1), term: Term::new(2), body };
@@ -396,12 +397,12 @@ fn an_acknowledgement_is_sent_as_soon_as_its_write_is_durable() {
     };
     let flushes = follower.flushes();
     let before = follower.sent()[0];
-    append(&mut follower, 2, 3);
+    append(&mut follower, 3, 3);
     assert_eq!(follower.sent()[0], before, "only durable entries are acknowledged");
     follower.writer.write_queued().unwrap();
     assert_eq!(follower.sent()[0], before + 1, "the acknowledgement doesn't wait for the event loop");
-    append(&mut follower, 5, 3);
-    append(&mut follower, 8, 3);
+    append(&mut follower, 6, 3);
+    append(&mut follower, 9, 3);
     follower.writer.write_queued().unwrap();
     assert_eq!(follower.flushes(), flushes + 2, "the others shared a flush");
     assert_eq!(follower.sent()[0], before + 2, "and an acknowledgement");
@@ -412,14 +413,14 @@ fn a_node_stops_before_a_command_that_only_a_later_version_knows() {
     let mut leader = Leader::elected();
     let (answer, mut answered) = oneshot::channel();
     leader.turn(vec![write(Write { number: 1, command: "later".into(), answer })]);
-    leader.acknowledge(2, 2);
+    leader.acknowledge(2, 3);
     leader.write();
     let stopped = leader
         .event_loop
         .turn(leader.now, &mut vec![], &mut vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))])
         .unwrap_err();
-    let expected = "the command at index 2 needs a later version of this program (unknown kind): update this node, \
+    let expected = "the command at index 3 needs a later version of this program (unknown kind): update this node, \
                     then start it again";
     assert!(stopped.starts_with(expected) && stopped.contains("`check`"), "{stopped}");
-    assert!(answered.try_recv().is_err());
+    assert!(!matches!(answered.try_recv(), Ok(Some(_))));
 }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use raft_driver::driver::{Relay, SnapshotJob};
-use raft_driver::internal::{Packet, PeerEvent, Transfers};
+use raft_driver::internal::{Packet, PeerEvent, Relay, SnapshotJob, Transfers};
 use raft_driver::{GroupId, WriteSnapshot};
 use raft_proto::{Body, Message, NodeId};
 use slog::o;

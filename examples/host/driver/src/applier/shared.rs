@@ -163,11 +163,6 @@ impl<M> Shared<M> {
         }
     }
 
-    /// Returns the state machine, unless there is another handle.
-    pub(crate) fn into_inner(self) -> Option<M> {
-        Some(Arc::into_inner(self.machine)?.into_inner().unwrap_or_else(PoisonError::into_inner))
-    }
-
     #[doc(hidden)]
     pub fn write(&self) -> RwLockWriteGuard<'_, M> {
         self.machine.write().unwrap_or_else(PoisonError::into_inner)

@@ -69,7 +69,6 @@ pub(super) struct Header {
 }
 
 /// Writes a backup, for a runtime of your own. Discard it and its output after an error.
-#[doc(hidden)]
 pub struct Writer<'a> {
     frames: Frames<'a>,
     counter: ByteCounter<'a>,

@@ -76,8 +76,7 @@ impl History {
     }
 
     /// Returns whether these nodes could elect a leader without the other members.
-    #[doc(hidden)]
-    pub fn is_majority(&self, ids: &[NodeId]) -> bool {
+    fn is_majority(&self, ids: &[NodeId]) -> bool {
         [&self.members.voters, &self.members.voters_outgoing].into_iter().all(|voters| {
             let present = voters.iter().filter(|id| ids.contains(id)).count();
             voters.is_empty() || present > voters.len() / 2
@@ -110,13 +109,6 @@ impl History {
         let mut applier = self.apply(machine, &mut staging.counter)?;
         adjust(&mut applier.machine.write());
         staging.add_job(group, applier.export(last, self.book.clone()).map_err(BackupError::of(group))?)
-    }
-
-    /// Applies the log to a machine in memory, and returns the machine.
-    #[doc(hidden)]
-    pub fn state_machine<M: Machine>(&self, machine: M) -> Result<M, BackupError> {
-        let machine = self.apply(machine, &mut ByteCounter::new(|_| ()))?.machine.into_inner();
-        machine.ok_or("the state machine is still in use").map_err(BackupError::of(self.group))
     }
 
     fn apply<M: Machine>(

@@ -12,7 +12,7 @@ use super::format::{Reader, Summary};
 use super::progress::{ByteCounter, Progress};
 use super::recovery::Recovery;
 use super::staging::Staging;
-use crate::applier::{Applier, SnapshotJob};
+use crate::applier::Applier;
 use crate::disk::{AddressBook, GroupId, Identity};
 use crate::machine::{Machine, StateMachine};
 
@@ -140,14 +140,6 @@ impl<'a> NewCluster<'a> {
         adjust: impl FnMut(GroupId, &mut M),
     ) -> Result<BTreeMap<GroupId, Index>, BackupError> {
         recovery.write(self.stage()?, open, adjust)
-    }
-
-    /// Creates the directory with only the first group.
-    #[doc(hidden)]
-    pub fn begin_with(self, job: SnapshotJob) -> Result<(), BackupError> {
-        let mut staging = self.stage()?;
-        staging.add_job(GroupId::FIRST, job)?;
-        staging.finish().map(drop)
     }
 
     fn stage(self) -> Result<Staging<'a>, BackupError> {

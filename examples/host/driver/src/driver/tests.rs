@@ -1,6 +1,5 @@
 //! Scenarios in which several parts meet, on the simulation's cluster.
 
-mod channel;
 mod divergence;
 mod follower;
 mod health;
@@ -19,9 +18,7 @@ use crate::disk::{AddressBook, Uid};
 use crate::fixtures::id;
 use crate::simulation::scripted::{Cluster, Plan, Program, SECOND, Sum};
 
-const CURRENT: Program =
-    Program { is_earlier: false, detects_divergence: false, policy: None, commits_on_followers: false };
-const EARLIER: Program = Program { is_earlier: true, ..CURRENT };
+const CURRENT: Program = Program { detects_divergence: false, policy: None, commits_on_followers: false };
 
 type Outcome<T, E = AdminError> = oneshot::Receiver<Result<T, E>>;
 
@@ -101,7 +98,10 @@ impl Cluster {
     #[track_caller]
     fn result_of<T, E>(&mut self, mut outcome: Outcome<T, E>) -> Result<T, E> {
         let mut result = None;
-        self.until(|_| outcome.try_recv().map(|it| result = Some(it)).is_ok());
+        self.until(|_| {
+            result = outcome.try_recv().unwrap();
+            result.is_some()
+        });
         result.unwrap()
     }
 }

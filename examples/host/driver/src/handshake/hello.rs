@@ -37,7 +37,7 @@ pub struct Hello {
     pub purpose: Purpose,
     pub from: Identity,
     pub to: NodeId,
-    /// The address to which the node has connected. Releases up to 0.1.4 don't say.
+    /// The address to which the node has connected.
     #[serde(default)]
     pub dialled: Option<String>,
 }
@@ -191,7 +191,7 @@ mod tests {
             initial_voters: Vec::new(),
             relays: true,
             reads_codes: true,
-            protocol: 0,
+            protocol: crate::driver::PROTOCOL,
         }
     }
 
@@ -223,11 +223,16 @@ mod tests {
     #[test]
     fn an_outdated_node_is_refused_with_the_version_to_upgrade_to() {
         let mut old = serde_json::to_value(identity(3)).unwrap();
-        for field in ["relays", "silence_ms", "commands", "founding", "your_directory"] {
+        for field in
+            ["reads_codes", "protocol", "relays", "silence_ms", "commands", "founding", "your_directory"]
+        {
             old.as_object_mut().unwrap().remove(field).unwrap();
             let from: Identity = decode(encoded(&old)).unwrap();
             let refusal = Welcome::Accepted(from.clone()).check(&identity(1), &known(), node(3)).unwrap_err();
-            assert!(refusal.to_string().ends_with("upgrade all nodes to commit 59cd4ac8 first"), "{refusal}");
+            assert!(refusal.to_string().contains("upgrade all nodes to 0.1.6 first"), "{refusal}");
+            // The outdated node logs the same words, which it can read only as a plain string.
+            let welcome = serde_json::to_value(Welcome::Refused(refusal.rejection(node(1)))).unwrap();
+            assert_eq!(welcome, serde_json::json!({ "Refused": refusal.to_string() }));
             assert_eq!(Hello { from, ..hello(3, 1) }.check(&identity(1), &known()), Err(refusal));
         }
     }
@@ -311,8 +316,8 @@ mod tests {
         assert_eq!(accepted(identity(3)), Ok(identity(3)));
         assert_eq!(accepted(identity(2)), Err(Refusal::WrongNode { wanted: node(3), found: node(2) }));
         assert!(matches!(accepted(in_other_cluster(3)), Err(Refusal::OtherCluster { .. })));
-        let released: Welcome = serde_json::from_str(r#"{"Refused":"why"}"#).unwrap();
-        let told = released.check(&identity(1), &known(), node(3));
+        let refused: Welcome = serde_json::from_str(r#"{"Refused":"why"}"#).unwrap();
+        let told = refused.check(&identity(1), &known(), node(3));
         assert_eq!(told, Err(Refusal::ByPeer(Rejection::Words("why".to_owned()))));
     }
 }

@@ -38,13 +38,13 @@ pub struct Identity {
     /// The time in milliseconds after which the node closes a connection on which nothing arrives.
     #[serde(default)]
     pub silence_ms: u64,
-    /// Whether the node knows the packets for forwarded requests. Every supported version does.
+    /// Whether the node knows the packets for forwarded requests. Peers refuse a node that doesn't say so.
     #[serde(default)]
     pub relays: bool,
-    /// The node's [`PROTOCOL`](crate::driver::PROTOCOL). It gets no packet of a later one.
+    /// The node's [`PROTOCOL`](crate::driver::PROTOCOL).
     #[serde(default)]
     pub protocol: u32,
-    /// Whether the node can read a refusal that has a [code](super::Code).
+    /// Whether the node can read a refusal that has a [code](super::Code). Any other node is outdated.
     #[serde(default)]
     pub reads_codes: bool,
     /// The time in milliseconds for which the node has been running.

@@ -22,21 +22,7 @@ pub struct RequestId {
     pub serial: u64,
 }
 
-impl RequestId {
-    /// Returns a command that takes effect only once, however often you
-    /// [`submit`](crate::driver::Driver::submit) it. Check `command` before you wrap it.
-    ///
-    /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC), and the driver an
-    /// [`Applier`](crate::driver::Applier). A client must have one write in progress at a time.
-    /// A group that has forgotten the client takes a repeated serial 1 for a new write.
-    /// [`WriteRetries`](crate::driver::WriteRetries) prevents that.
-    #[doc(hidden)]
-    pub fn wrap(self, command: &[u8]) -> Bytes {
-        Envelope { id: self, stamp: None }.wrap(command)
-    }
-}
-
-/// Lets a group refuse a write that it may have applied and forgotten. Nodes of protocol 0 can't read it.
+/// Lets a group refuse a write that it may have applied and forgotten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     /// An index that was committed before the write was first sent.
@@ -104,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_plain_format_stays() {
-        let wrapped = RequestId { client: 7, serial: 9 }.wrap(b"x");
+        let wrapped = Envelope { id: RequestId { client: 7, serial: 9 }, stamp: None }.wrap(b"x");
         assert_eq!(wrapped, &b"\xff\x00once\xc1\x01\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x09x"[..]);
     }
 }

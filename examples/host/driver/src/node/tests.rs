@@ -1,5 +1,6 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
+mod cluster;
 mod duplicates;
 mod first_start;
 mod late_jobs;
@@ -22,13 +23,14 @@ use raft_core::{ProposeError, ReadError, ReadMode};
 use raft_proto::Index;
 use tempfile::TempDir;
 
+use self::cluster::{Cluster, Site};
 use super::engine::polling::network;
 use super::*;
 use crate::driver::{AdminError, Member};
 use crate::fixtures::{id, scratch};
 use crate::health::{ClusterHealth, ProblemKind};
 use crate::{Codec, MAX_COMMAND, RequestId, StateMachine, WriteError, WriteSnapshot, logging};
-use crate::{Fatal, GroupId};
+use crate::{Fatal, GroupId, Machine};
 
 const FIRST: GroupId = GroupId::FIRST;
 
@@ -60,40 +62,24 @@ impl StateMachine for Text {
     }
 }
 
-struct World {
-    nodes: BTreeMap<u64, Node<Text>>,
-    /// The nodes that have stopped by themselves. A test must take out those that it expects.
-    failed: BTreeMap<u64, Fatal>,
-    now: Duration,
-    /// Everything that was sent with the number of its address, and how much of it has arrived.
-    sent: Vec<(u64, Bytes)>,
-    arrived: usize,
-    loses: Box<dyn FnMut(&Datagram) -> bool>,
+/// Real directories, and the warnings of all nodes.
+struct Files {
     tune: fn(&mut NodeSettings),
     log: (Sender<String>, Receiver<String>),
     dir: TempDir,
 }
 
-impl Drop for World {
-    fn drop(&mut self) {
-        assert!(std::thread::panicking() || self.failed.is_empty(), "{:?}", self.failed);
+impl Site<Text> for Files {
+    fn restart(&mut self, node: Node<Text>, now: Duration) -> Node<Text> {
+        node.restart(Text::default(), now).unwrap()
     }
 }
 
+type World = Cluster<Text, Files>;
+
 impl World {
     fn empty() -> World {
-        let (nodes, failed, now, sent) = Default::default();
-        World {
-            nodes,
-            failed,
-            now,
-            sent,
-            arrived: 0,
-            loses: Box::new(|_| false),
-            tune: |_| (),
-            log: channel(),
-            dir: scratch(),
-        }
+        Cluster::on(Files { tune: |_| (), log: channel(), dir: scratch() })
     }
 
     fn new(voters: u64) -> World {
@@ -102,7 +88,7 @@ impl World {
 
     fn tuned(voters: u64, tune: fn(&mut NodeSettings)) -> World {
         let mut world = World::empty();
-        world.tune = tune;
+        world.site.tune = tune;
         for node in 1..=voters {
             world.settings(node, voters).bootstrap().unwrap();
             world.start(node, voters);
@@ -112,18 +98,18 @@ impl World {
     }
 
     fn data_dir(&self, node: u64) -> std::path::PathBuf {
-        self.dir.path().join(node.to_string())
+        self.site.dir.path().join(node.to_string())
     }
 
     fn settings(&self, node: u64, members: u64) -> NodeSettings {
         let members = (1..=members).map(|it| (it, format!("node:{it}")));
         let (mut settings, lines) =
-            (NodeSettings::new(node, self.data_dir(node), members), self.log.0.clone());
+            (NodeSettings::new(node, self.data_dir(node), members), self.site.log.0.clone());
         settings.log = logging::with(logging::Level::Warning, move |_, line| {
             drop(lines.send(format!("{node}: {line}")))
         });
         settings.tuning.disk = Some(crate::disk::Options { reserve_bytes: 4_096, ..Default::default() });
-        (self.tune)(&mut settings);
+        (self.site.tune)(&mut settings);
         settings
     }
 
@@ -140,52 +126,15 @@ impl World {
         std::fs::remove_dir_all(self.data_dir(node)).unwrap();
     }
 
-    fn step(&mut self) {
-        let has_arrivals = self.arrived < self.sent.len();
-        let deadline = self.nodes.values().map(Node::next_deadline).min().unwrap();
-        self.now = if has_arrivals { self.now + Duration::from_millis(1) } else { self.now.max(deadline) };
-        for (addr, bytes) in &self.sent[std::mem::replace(&mut self.arrived, self.sent.len())..] {
-            let datagram = Datagram::decode(bytes.clone()).unwrap();
-            if let Some(node) = self.nodes.get_mut(addr).filter(|_| !(self.loses)(&datagram)) {
-                node.handle(self.now, Input::Datagram(datagram));
-            }
-        }
-        for (addr, node) in std::mem::take(&mut self.nodes) {
-            match self.poll(node) {
-                Ok(node) => drop(self.nodes.insert(addr, node)),
-                Err(failure) => drop(self.failed.insert(addr, failure)),
-            }
-        }
-    }
-
-    fn poll(&mut self, mut node: Node<Text>) -> Result<Node<Text>, Fatal> {
-        while let Some(action) = node.poll(self.now)? {
-            match action {
-                Action::Send(addr, datagram) => {
-                    self.sent.push((addr.strip_prefix("node:").unwrap().parse().unwrap(), datagram.encode()));
-                }
-                Action::Run(job) => node.handle(self.now, Input::Done(job.run())),
-                Action::Restart => node = node.restart(Text::default(), self.now).unwrap(),
-            }
-        }
-        assert!(node.next_deadline() > self.now, "the loop would spin");
-        Ok(node)
-    }
-
     fn run(&mut self, seconds: u64) {
-        let end = self.now + Duration::from_secs(seconds);
-        self.until(|it| (it.now >= end).then_some(()));
+        self.within(Duration::from_secs(seconds), |_| None::<()>);
     }
 
     #[track_caller]
-    fn until<T>(&mut self, mut result: impl FnMut(&World) -> Option<T>) -> T {
-        let end = self.now + Duration::from_secs(60);
-        loop {
-            if let Some(result) = result(self) {
-                return result;
-            }
-            assert!(self.now < end, "{:#?}", Vec::from_iter(self.log.1.try_iter()));
-            self.step();
+    fn until<T>(&mut self, result: impl FnMut(&World) -> Option<T>) -> T {
+        match self.within(Duration::from_secs(60), result) {
+            Some(result) => result,
+            None => panic!("{:#?}", Vec::from_iter(self.site.log.1.try_iter())),
         }
     }
 
@@ -227,7 +176,8 @@ impl World {
     }
 
     fn lines_of(&self, node: u64) -> Vec<String> {
-        self.log
+        self.site
+            .log
             .1
             .try_iter()
             .filter_map(|line| Some(line.strip_prefix(&format!("{node}: "))?.to_owned()))
@@ -342,7 +292,7 @@ fn the_log_says_once_what_broke_and_once_that_it_is_well_again() {
 
     world.write(follower, "a").unwrap();
     world.nodes.remove(&follower);
-    std::fs::remove_file(world.dir.path().join(format!("{follower}/log-1"))).unwrap();
+    std::fs::remove_file(world.site.dir.path().join(format!("{follower}/log-1"))).unwrap();
     world.start(follower, 3);
     assert!(world.nodes[&follower].health().fault().unwrap().detail.starts_with("the repair waits"));
     world.settle();
@@ -358,10 +308,10 @@ fn the_log_says_once_what_broke_and_once_that_it_is_well_again() {
 fn a_leader_whose_directory_is_deleted_restarts_and_all_say_so() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
-    std::fs::remove_dir_all(world.dir.path().join(leader.to_string())).unwrap();
+    std::fs::remove_dir_all(world.site.dir.path().join(leader.to_string())).unwrap();
     assert!(matches!(world.write(leader, "a"), Err(WriteError::Unknown(_))));
     world.settle();
-    let lines = Vec::from_iter(world.log.1.try_iter());
+    let lines = Vec::from_iter(world.site.log.1.try_iter());
     assert!(
         lines.contains(&format!("{follower}: a peer has a new data directory peer={leader}")),
         "{lines:?}"

@@ -228,7 +228,7 @@ impl Membership {
 
     /// Forgets requests whose clients no longer wait.
     pub(crate) fn prune(&mut self) {
-        self.changes.retain_writes(|answer| !answer.is_closed());
+        self.changes.retain_writes(|answer| !answer.is_canceled());
         self.members.retain(|request| !request.is_abandoned());
     }
 }
@@ -308,7 +308,7 @@ mod tests {
             part.prune();
             assert!(part.is_waiting());
             event(&mut part, LogPosition::new(Term::new(term), Index::new(5)));
-            assert_eq!((outcome.try_recv(), part.is_waiting()), (Ok(Err(error)), false));
+            assert_eq!((outcome.try_recv(), part.is_waiting()), (Ok(Some(Err(error))), false));
         }
     }
 }

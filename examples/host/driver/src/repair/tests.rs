@@ -119,7 +119,7 @@ fn repairs_are_limited() {
     confirm(&mut repair, FIRST);
     assert_eq!(after(LISTEN_TICKS, &mut repair), Err(Wait::Listening));
     assert!(after(DISCOVERY_TICKS, &mut repair).is_ok());
-    repair.set_sets_aside(MAX_SET_ASIDE);
+    repair.sets_aside = MAX_SET_ASIDE;
     assert_eq!(repair.verdict(), Err(Wait::Limit));
 }
 

@@ -6,8 +6,7 @@ use std::any::Any;
 use bytes::Bytes;
 
 use super::write::{Applied, Write, WriteError};
-use crate::oneshot::error::TryRecvError;
-use crate::oneshot::{self, Receiver, Sender};
+use crate::oneshot::{self, Canceled, Receiver, Sender};
 
 pub(crate) type WriteResult<T> = Result<Applied<T>, WriteError>;
 
@@ -18,7 +17,7 @@ trait AnySender: Any + Send + Sync {
 
 impl<T: Send + 'static> AnySender for Sender<WriteResult<T>> {
     fn is_closed(&self) -> bool {
-        Sender::is_closed(self)
+        self.is_canceled()
     }
 
     fn fail(self: Box<Self>, error: WriteError) -> bool {
@@ -57,7 +56,7 @@ impl Answer {
         match sender.downcast::<Sender<WriteResult<T>>>() {
             Ok(sender) => drop(sender.send(result)),
             Err(other) => {
-                let is_closed = other.downcast_ref().is_some_and(Sender::<WriteResult<()>>::is_closed);
+                let is_closed = other.downcast_ref().is_some_and(Sender::<WriteResult<()>>::is_canceled);
                 debug_assert!(is_closed, "only `Answer::closed` has another type than the state machine");
             }
         }
@@ -73,9 +72,9 @@ pub(crate) trait KeptOutput: Send + Sync {
 impl<T: Send + 'static> KeptOutput for Receiver<WriteResult<T>> {
     fn pass_to(&mut self, caller: Answer) -> Option<Answer> {
         match self.try_recv() {
-            Ok(result) => caller.send(result),
-            Err(TryRecvError::Empty) => return Some(caller),
-            Err(TryRecvError::Closed) => {}
+            Ok(Some(result)) => caller.send(result),
+            Ok(None) => return Some(caller),
+            Err(Canceled) => {}
         }
         None
     }

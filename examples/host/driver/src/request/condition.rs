@@ -1,6 +1,11 @@
 //! The facts about a group on this node that decide whether a request waits.
 
+use std::time::Duration;
+
 use raft_proto::{Index, NodeId};
+
+/// The time that another attempt needs. With less, a timeout would turn a refusal into an unknown outcome.
+const MIN_ATTEMPT: Duration = Duration::from_millis(20);
 
 /// The state of a group, as a write or a read sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +29,17 @@ pub enum Step {
     Wait,
     /// Report the error.
     End,
+}
+
+impl Step {
+    /// Returns the step of a request that may go on, and has this time `left`.
+    pub(super) fn until_deadline(must_wait: bool, left: Duration) -> Step {
+        match must_wait {
+            true if !left.is_zero() => Step::Wait,
+            false if left > MIN_ATTEMPT => Step::Attempt,
+            _ => Step::End,
+        }
+    }
 }
 
 /// Follows a node from its start until it has the data of a group.

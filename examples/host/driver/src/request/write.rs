@@ -39,6 +39,9 @@ pub struct Applied<T> {
 pub enum WriteError {
     /// The write was not proposed. It has no effect and never will.
     NotProposed(ProposeError),
+    /// The write was not proposed, because this node has started empty, and doesn't have the group's data yet.
+    /// It has no effect and never will. Another node may take it.
+    CatchingUp,
     /// The write was not proposed, because the group gets more writes than it can finish in time. It has no
     /// effect and never will.
     Overloaded,
@@ -76,6 +79,9 @@ impl fmt::Display for WriteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             WriteError::NotProposed(error) => error.fmt(f),
+            WriteError::CatchingUp => {
+                f.write_str("this node is still catching up with its leader; retry, or use another node")
+            }
             WriteError::Overloaded => f.write_str("too many requests are waiting"),
             WriteError::DiskFull => {
                 f.write_str("the leader's disk is full; enlarge its volume, and writes work again")

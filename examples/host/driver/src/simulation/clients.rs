@@ -13,12 +13,15 @@ use super::reference::Reference;
 use super::remembered::Effect;
 use super::subject::{AnyWriteResult, Output};
 use crate::machine::Envelope;
-use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
+use crate::oneshot::{self, Canceled, Receiver, Sender};
 use crate::request::write::{Applied, Write, WriteError};
 
 /// Returns a command as its client knows it. Only the node knows the stamp of each attempt.
 pub(super) fn unstamped(command: &Bytes) -> Bytes {
-    Envelope::open(command).map_or_else(|| command.clone(), |(envelope, inner)| envelope.id.wrap(&inner))
+    Envelope::open(command).map_or_else(
+        || command.clone(),
+        |(envelope, inner)| Envelope { stamp: None, ..envelope }.wrap(&inner),
+    )
 }
 
 /// Receives the outcome of a write once it is checked.
@@ -48,7 +51,7 @@ struct WriteCall {
     /// The last index that was committed before the call.
     after: Index,
     is_forwarded: bool,
-    outcome: Box<dyn FnMut() -> Result<AnyWriteResult, TryRecvError>>,
+    outcome: Box<dyn FnMut() -> Result<Option<AnyWriteResult>, Canceled>>,
     /// The service, if the write is its own.
     caller: Option<OnChecked>,
 }
@@ -93,7 +96,7 @@ impl Clients {
         self.ledger.on_sent(&command);
         let number = self.written;
         let (answer, mut answered) = oneshot::channel::<Result<_, WriteError>>();
-        let outcome = Box::new(move || Ok(answered.try_recv()?.map(hide)));
+        let outcome = Box::new(move || Ok(answered.try_recv()?.map(|it| it.map(hide))));
         self.writes.push(WriteCall {
             number,
             node,
@@ -257,12 +260,12 @@ impl Clients {
 /// Removes the first call that has ended among those that `poll` looks at. Also returns its outcome.
 fn take_ended<C, T>(
     calls: &mut Vec<C>,
-    poll: impl Fn(&mut C) -> Option<Result<T, TryRecvError>>,
+    poll: impl Fn(&mut C) -> Option<Result<Option<T>, Canceled>>,
 ) -> Option<(C, Option<T>)> {
     for at in 0..calls.len() {
         match poll(&mut calls[at]) {
-            None | Some(Err(TryRecvError::Empty)) => {}
-            Some(outcome) => return Some((calls.remove(at), outcome.ok())),
+            None | Some(Ok(None)) => {}
+            Some(outcome) => return Some((calls.remove(at), outcome.ok().flatten())),
         }
     }
     None

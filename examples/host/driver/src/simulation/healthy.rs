@@ -72,7 +72,7 @@ fn make_requests(requests: &mut Requests<'_>, members: &[Place]) -> Check<Option
                 complaint = Some(format!("write {number} on {at} has an unknown outcome ({why})"));
             }
         }
-        refusal = refusal.or_else(|| added.try_recv().ok());
+        refusal = refusal.or_else(|| added.try_recv().ok().flatten());
         let waits = |at: &Place| requests.cluster.groups[at.group].clients.waiting_on(*at).is_some();
         match &refusal {
             _ if tick < 2 || members.iter().any(waits) => {}

@@ -95,7 +95,7 @@ impl Operator {
     /// further group.
     pub(super) fn check(&mut self, cluster: &Cluster<'_>) -> Check {
         for asked in self.asked.iter_mut().filter(|it| it.outcome.is_none()) {
-            asked.outcome = asked.answer.try_recv().ok();
+            asked.outcome = asked.answer.try_recv().ok().flatten();
         }
         if cluster.may_diverge() {
             return Ok(());

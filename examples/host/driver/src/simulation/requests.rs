@@ -15,7 +15,7 @@ use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
 use crate::driver::WriteError;
-use crate::machine::RequestId;
+use crate::machine::{Envelope, RequestId};
 use crate::node::{Input, WritePolicy};
 
 /// The number of clients that use `write_once`.
@@ -112,7 +112,8 @@ impl<'a> Requests<'a> {
         };
         let stamping = self.cluster.replica(at).filter(|it| it.machine.facts.has_stamps() && self.rng.bool());
         let since = stamping.map(|replica| replica.machine.applier.applied());
-        *client = Client { last: Some(id), unfinished: Some(id.wrap(command)), since };
+        *client =
+            Client { last: Some(id), unfinished: Some(Envelope { id, stamp: None }.wrap(command)), since };
     }
 
     /// Lets a client continue with its next `write_once`, although the last one may still take effect.
@@ -178,7 +179,7 @@ impl<'a> Requests<'a> {
         let policy = policy.single_attempt(is_single).urgent(self.rng.u8(..16) == 0);
         let mut inputs = Vec::new();
         for command in commands {
-            let request = self.cluster.write_request(at, &command, policy.clone());
+            let request = self.cluster.write_request(at, &command, policy);
             inputs.push(Input::Request(if is_single { request.deadline(Duration::MAX) } else { request }));
         }
         self.cluster.inputs(at.id, inputs)

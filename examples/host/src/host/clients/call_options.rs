@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_driver::RequestId;
+use raft_driver::node::WritePolicy;
 use raft_proto::Index;
 use tokio::time::Instant;
 
@@ -38,7 +39,7 @@ impl ReadOptions {
     }
 
     /// Ends the read at this time. By default, its confirmation ends after
-    /// [`Settings::timeout`](crate::Settings::timeout), and its wait for a busy state machine has no limit.
+    /// [`Settings::timeout`](crate::NodeSettings::timeout), and its wait for a busy state machine has no limit.
     pub fn deadline(self, deadline: Instant) -> ReadOptions {
         ReadOptions { deadline: Some(deadline), ..self }
     }
@@ -67,13 +68,8 @@ impl ReadOptions {
 pub struct WriteOptions {
     pub(crate) deadline: Option<Instant>,
     pub(crate) number: Option<u64>,
-    pub(crate) id: Option<RequestId>,
-    pub(crate) since: Option<Index>,
     pub(crate) leaderless_timeout: Option<Duration>,
-    pub(crate) idempotent: bool,
-    pub(crate) urgent: bool,
-    pub(crate) fail_fast: bool,
-    pub(crate) single_attempt: bool,
+    pub(crate) policy: WritePolicy,
 }
 
 impl WriteOptions {
@@ -82,49 +78,49 @@ impl WriteOptions {
         WriteOptions::default()
     }
 
-    /// Ends the write at this time, instead of after [`Settings::timeout`](crate::Settings::timeout).
+    /// Ends the write at this time, instead of after [`Settings::timeout`](crate::NodeSettings::timeout).
     pub fn deadline(self, deadline: Instant) -> WriteOptions {
         WriteOptions { deadline: Some(deadline), ..self }
     }
 
     /// Applies the command at most once: see [`Host::write_once`](crate::Host::write_once).
     pub fn id(self, id: RequestId) -> WriteOptions {
-        WriteOptions { id: Some(id), ..self }
+        WriteOptions { policy: self.policy.id(id), ..self }
     }
 
     /// Extends the guarantee of the [`id`](WriteOptions::id) to all calls, however late. Take
     /// [`Host::applied_index`](crate::Host::applied_index) on any node before the first call, and pass the
     /// same index to each. A call is `Expired` if the group may have forgotten an earlier one.
     pub fn since(self, index: Index) -> WriteOptions {
-        WriteOptions { since: Some(index), ..self }
+        WriteOptions { policy: self.policy.since(index), ..self }
     }
 
     /// Also retries after an unknown outcome. Set this only if a second copy of the command does no harm,
     /// even after later writes. Default false.
     pub fn idempotent(self, idempotent: bool) -> WriteOptions {
-        WriteOptions { idempotent, ..self }
+        WriteOptions { policy: self.policy.idempotent(idempotent), ..self }
     }
 
     /// Lets the write overtake those that wait under [overload](crate::node#overload). Use this for a few cheap writes
     /// that must get through, such as the renewal of a lease. Default false.
     pub fn urgent(self, urgent: bool) -> WriteOptions {
-        WriteOptions { urgent, ..self }
+        WriteOptions { policy: self.policy.urgent(urgent), ..self }
     }
 
     /// Doesn't retry on a node that is overloaded or [removed](crate::Host::is_removed). The write still waits
     /// for its admission, which only a [deadline](WriteOptions::deadline) shortens. Default false.
     pub fn fail_fast(self, fail_fast: bool) -> WriteOptions {
-        WriteOptions { fail_fast, ..self }
+        WriteOptions { policy: self.policy.fail_fast(fail_fast), ..self }
     }
 
     /// Never retries, so the write fails at once if no leader is known. An empty node that knows its leader
     /// still waits for the data. Default false.
     pub fn single_attempt(self, single_attempt: bool) -> WriteOptions {
-        WriteOptions { single_attempt, ..self }
+        WriteOptions { policy: self.policy.single_attempt(single_attempt), ..self }
     }
 
     /// Ends a proposed attempt with an unknown outcome once the node has known no leader for this long. By
-    /// default it waits for the next leader, who usually decides the outcome.
+    /// default it waits for the next leader, which usually decides the outcome.
     pub fn leaderless_timeout(self, timeout: Duration) -> WriteOptions {
         WriteOptions { leaderless_timeout: Some(timeout), ..self }
     }

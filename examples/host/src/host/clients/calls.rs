@@ -41,7 +41,7 @@ impl<M: Machine> Host<M> {
                 request.len()
             )));
         }
-        self.carry_out(self.task(Operation::Service(request)), Some(deadline), |_| ()).await
+        self.carry_out(Operation::Service(request), Some(deadline), |_| ()).await
     }
 
     /// Returns the requests from [`call_leader`](Host::call_leader). Call this once on every node, and answer

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_driver::GroupId;
 use raft_driver::driver::View;
-use raft_driver::internal::{Condition, RequestMemory, Reservation, Step};
+use raft_driver::internal::{Class, Condition, RequestMemory, Reservation, Step};
 use tokio::time::{Instant, timeout_at};
 
 use crate::host::handle::{Common, RETRY, SyncBoxed};
@@ -45,18 +45,23 @@ pub(super) fn await_attempt<'a>(
     })
 }
 
-/// The memory of a write that waits. Dropping it frees the memory, also if the caller gives up.
+/// The memory of a request in progress. Dropping it frees the memory, also if the caller gives up.
 pub(super) struct Reserved<'a> {
     memory: &'a Mutex<RequestMemory>,
     reservation: Option<Reservation>,
 }
 
 impl<'a> Reserved<'a> {
-    /// Returns `None` if the node has no room for a command of this size.
-    pub(super) fn new(node: &'a Common, group: GroupId, command: usize) -> Option<Reserved<'a>> {
-        let memory = &node.waiting_writes;
+    /// Returns `None` if the node has no room for a request whose command has this size in bytes.
+    pub(super) fn new(
+        node: &'a Common,
+        group: GroupId,
+        class: Class,
+        command: usize,
+    ) -> Option<Reserved<'a>> {
+        let memory = &node.requests;
         let reservation =
-            memory.lock().unwrap_or_else(PoisonError::into_inner).reserve_write(group, command)?;
+            memory.lock().unwrap_or_else(PoisonError::into_inner).reserve(group, class, command)?;
         Some(Reserved { memory, reservation: Some(reservation) })
     }
 }

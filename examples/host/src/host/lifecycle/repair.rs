@@ -20,7 +20,7 @@ pub(crate) async fn run_round(
 ) -> Result<(), StartError> {
     let Some(id) = node.waiting_mut().map(|waiting| waiting.id()) else { return Ok(()) };
     let (questions, mut asked) = mpsc::channel(1);
-    let (tls, peers, log) = (settings.load_tls()?, settings.for_node().peers(), settings.log.clone());
+    let (tls, peers, log) = (settings.load_tls()?, settings.peers(), settings.log.clone());
     let observer = Arc::new(Observer { id, tls, peers, questions, log });
     let mut connections = pin!(observer.run(listener));
     loop {

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use raft_driver::internal::{NewMachine, Query, Untyped};
+use raft_driver::internal::{NewMachine, Query, Untyped, oneshot};
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
-use tokio::sync::oneshot;
 
 use super::start::with_machine;
 use crate::files::TlsFiles;

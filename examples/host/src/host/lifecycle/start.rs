@@ -28,10 +28,10 @@ impl Settings {
     /// command, or a machine [`on_disk`](crate::on_disk). This never [creates a cluster](Settings::bootstrap):
     /// a node with an empty directory waits for a leader, and catches up.
     ///
-    /// A node with damaged or missing files [repairs](crate::repair) itself first. It waits until each group
+    /// A node with damaged or missing files [repairs](crate::node#repair) itself first. It waits until each group
     /// has a healthy majority without it, however long that takes; drop the future to give up. Then it moves
     /// the files to `set-aside-N` in the data directory. No files are deleted, so after
-    /// [three repairs](crate::repair::MAX_SET_ASIDE) you must remove some.
+    /// three repairs you must remove some.
     ///
     /// Call this within a tokio runtime that has IO and time enabled. The node has threads of its own, and
     /// runs until [`stop`](Host::stop), or until it [fails](Host::supervise).
@@ -55,13 +55,13 @@ impl Settings {
 
     async fn open_and_launch(mut self, mut source: AnySource<'_>) -> Result<Host<Untyped>, StartError> {
         let mut settings = self.for_node();
-        settings.hosted.machine_files = source.files_beside(&self.data_dir)?;
+        settings.machine_files = source.files_beside(&self.data_dir)?;
         let mut opened = match self.open_disk() {
             Err(error) if !error.is_damage() => return Err(error),
             opened => opened,
         };
         let Port { listener, owned } = self.bind().await?;
-        settings.hosted.advertise = Some(self.advertised(&listener)?);
+        settings.advertise = Some(self.advertised(&listener)?);
         let mut start = Start::new(Arc::new(settings));
         let host = loop {
             let mut node = Box::new(with_machine(source.is_on_disk(), || {

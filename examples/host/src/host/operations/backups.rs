@@ -4,9 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use raft_driver::backup::{BackupError, Progress, Summary, Writer};
-use raft_driver::driver::SnapshotJob;
-use raft_driver::internal::{Query, directory, platform};
+use raft_driver::backup::{BackupError, Progress, Summary};
+use raft_driver::internal::{BackupWriter, Query, SnapshotJob, directory, platform};
 use raft_driver::{GroupId, Machine};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -100,8 +99,9 @@ impl<M: Machine> Host<M> {
         let (runtime, is_whole) = (Handle::current(), only.is_none());
         let written = spawn_blocking(move || {
             let mut to = Cancellable { to, caller: &reports };
-            let mut writer =
-                Writer::new(&mut to, first.group.machine.facts.cluster(), |now| _ = reports.send(*now))?;
+            let mut writer = BackupWriter::new(&mut to, first.group.machine.facts.cluster(), |now| {
+                _ = reports.send(*now)
+            })?;
             for host in &groups {
                 let job = runtime.block_on(async {
                     tokio::select! {
@@ -162,7 +162,7 @@ impl Write for Cancellable<'_> {
     }
 }
 
-/// A file that gets its name when it is flushed, which only [`Writer::finish`] does. Otherwise it is deleted.
+/// A file that gets its name when it is flushed, which only [`BackupWriter::finish`] does. Otherwise it is deleted.
 struct NewFile {
     file: File,
     temporary: PathBuf,

@@ -1,9 +1,8 @@
 //! Lists and deletes the groups of a cluster.
 
 use raft_driver::driver::AdminError;
-use raft_driver::internal::{Operation, Query};
+use raft_driver::internal::{Operation, Query, oneshot};
 use raft_driver::{GroupId, GroupList, Machine};
-use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::host::clients::call_options::Consistency;

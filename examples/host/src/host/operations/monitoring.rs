@@ -99,7 +99,7 @@ impl<M: Machine> Host<M> {
     }
 
     /// Returns the address at which clients reach this node or another one: its
-    /// [`Settings::service_addr`](crate::Settings::service_addr).
+    /// [`Settings::service_addr`](crate::NodeSettings::service_addr).
     /// `None` if the node hasn't connected yet.
     pub fn service_addr(&self, id: NodeId) -> Option<String> {
         self.node.transport.service_addr(id)

@@ -3,8 +3,8 @@
 use raft_driver::Machine;
 use raft_driver::driver::AdminError;
 use raft_driver::internal::AnyRequest;
+use raft_driver::internal::oneshot;
 use raft_proto::Index;
-use tokio::sync::oneshot;
 
 use crate::host::handle::Host;
 use crate::host::input::LoopInput;

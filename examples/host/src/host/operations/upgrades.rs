@@ -14,8 +14,8 @@ impl<M: Machine> Host<M> {
     /// on the first group, before the upgrade. The hold outlasts restarts and elections.
     ///
     /// # Errors
-    /// Returns [`AdminError::Refused`] if a member has never connected to the leader, or is too old for
-    /// this request. In that case, use [`manual_upgrades`](crate::Settings::manual_upgrades).
+    /// Returns [`AdminError::Refused`] on a further group, and another [`AdminError`] if the hold isn't
+    /// recorded by the deadline.
     pub async fn hold_upgrade(&self, deadline: Instant) -> Result<(), AdminError> {
         self.operate(Operation::Upgrade { hold: true }, deadline).await
     }

@@ -106,8 +106,12 @@ impl Takeover {
     fn has(&self, problem: ProblemKind) -> bool {
         let (ask, mut answer) = oneshot::channel();
         assert!(self.inbox.blocking_send(LoopInput::Health(ask)).is_ok());
-        until(|| !answer.is_empty());
-        answer.try_recv().unwrap().has(problem)
+        let mut health = None;
+        until(|| {
+            health = answer.try_recv().unwrap();
+            health.is_some()
+        });
+        health.unwrap().has(problem)
     }
 
     /// Returns the results of the event loop and of the disk thread.
@@ -144,18 +148,18 @@ fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails
         leader.writer.queue.push([LogTask::Delete(vec![other])]);
         let (node, mut answer) = Takeover::begin(leader, "small".into());
         until(|| node.has(ProblemKind::DiskStalled));
-        assert!(answer.try_recv().is_err(), "the entry isn't durable");
+        assert_eq!(answer.try_recv(), Ok(None), "the entry isn't durable");
 
         if fails {
             fs::remove_file(dir.join("LOCK")).unwrap();
         }
         File::options().write(true).open(pipe).unwrap();
-        until(|| if fails { node.disk.is_finished() } else { matches!(answer.try_recv(), Ok(Ok(_))) });
+        until(|| if fails { node.disk.is_finished() } else { matches!(answer.try_recv(), Ok(Some(Ok(_)))) });
         let [event_loop, disk] = node.stop();
         // The loop may have noticed the failure already.
         assert!(event_loop.is_ok() || fails);
         assert_eq!(disk.is_err(), fails);
-        assert!(!matches!(answer.try_recv(), Ok(Ok(_))), "a failed write is never acknowledged");
+        assert!(!matches!(answer.try_recv(), Ok(Some(Ok(_)))), "a failed write is never acknowledged");
     }
 }
 
@@ -192,17 +196,17 @@ fn the_standby_thread_takes_over_while_the_disk_is_full_and_then_recovers_or_sto
         // A small command would fit into the zeros at the end of the log file.
         let (node, mut answer) = Takeover::begin(leader, vec![1; 2 << 20].into());
         until(|| node.has(ProblemKind::DiskFull));
-        assert!(answer.try_recv().is_err(), "the write waits for space");
+        assert_eq!(answer.try_recv(), Ok(None), "the write waits for space");
 
         if gets_space {
             fs::remove_file(filler).unwrap();
-            until(|| matches!(answer.try_recv(), Ok(Ok(_))));
+            until(|| matches!(answer.try_recv(), Ok(Some(Ok(_)))));
             until(|| !node.has(ProblemKind::DiskFull));
             assert_eq!(node.stop(), [Ok(()), Ok(())]);
         } else {
             let ended = node.stop();
             assert!(matches!(&ended, [Ok(()), Err(why)] if why.contains("the disk is full")), "{ended:?}");
-            assert!(!matches!(answer.try_recv(), Ok(Ok(_))), "the entry was never durable");
+            assert!(!matches!(answer.try_recv(), Ok(Some(Ok(_)))), "the entry was never durable");
         }
     }
 }

@@ -135,3 +135,15 @@ async fn a_bootstrap_does_not_wait_long_for_sockets_that_are_bound_in_advance() 
     settings.open_directory().unwrap();
     tokio::time::timeout(Duration::from_millis(2_900), settings.bootstrap()).await.unwrap().unwrap();
 }
+
+#[tokio::test]
+async fn a_second_cluster_stops_and_does_not_start_again() {
+    let site = Site::new(1).await.with(electing);
+    let _other = repair::lose_initial_voter(&site, 2).await;
+    // Its settings list no other member, so nothing objects to the bootstrap.
+    site.settings(1).bootstrap().await.unwrap();
+    let reason = soon(site.start::<InMemory>(1).await.ended()).await.unwrap_err();
+    assert!(reason.contains("second cluster: another cluster (node 2)"), "{reason}");
+    let again = site.try_start::<InMemory>(1).await.unwrap_err();
+    assert!(again.to_string().contains(&reason) && site.data_dir(1).join("log-1").exists(), "{again}");
+}

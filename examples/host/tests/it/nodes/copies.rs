@@ -4,14 +4,18 @@ use raft_host::disk::Disk;
 
 use super::*;
 
-/// Puts two of three disks back, and checks that the third node stops. `start` starts a node.
-pub(super) async fn roll_back_majority(start: impl AsyncFn(&Site, usize) -> Host<InMemory>) {
+#[tokio::test]
+async fn a_node_with_writes_that_the_majority_lacks_stops_until_its_disk_is_replaced() {
     let site = Site::new(3).await.with(|it| {
         electing(it);
         it.snapshot_every = 10_000;
     });
     let run_to = async |count| {
-        let nodes = [start(&site, 1).await, start(&site, 2).await, start(&site, 3).await];
+        let nodes = [
+            site.start::<InMemory>(1).await,
+            site.start::<InMemory>(2).await,
+            site.start::<InMemory>(3).await,
+        ];
         for node in &nodes {
             count_to(node, count).await;
             // Copies without it would begin another cluster, to which node 3 refuses to connect.
@@ -26,7 +30,7 @@ pub(super) async fn roll_back_majority(start: impl AsyncFn(&Site, usize) -> Host
     [site.files(1, ""), site.files(2, "")].concat().iter().for_each(|path| fs::remove_file(path).unwrap());
     copies.into_iter().for_each(|(path, content)| fs::write(path, content).unwrap());
 
-    let mut nodes = vec![start(&site, 1).await, start(&site, 2).await];
+    let mut nodes = vec![site.start::<InMemory>(1).await, site.start::<InMemory>(2).await];
     // Both logs must end in a later term than that of node 3. Otherwise its longer log could win an election.
     let term = Disk::open_existing(site.data_dir(3)).unwrap().0.reader.initial_state().0.term;
     until("a later term", async || {
@@ -35,19 +39,14 @@ pub(super) async fn roll_back_majority(start: impl AsyncFn(&Site, usize) -> Host
     })
     .await;
     count_to(&nodes[0], 5).await;
-    let reason = soon(start(&site, 3).await.ended()).await.unwrap_err();
+    let reason = soon(site.start::<InMemory>(3).await.ended()).await.unwrap_err();
     assert!(reason.contains("has diverged from its cluster"), "{reason}");
     let error = site.try_start::<InMemory>(3).await.unwrap_err();
     assert!(matches!(&error, StartError::Disk(why) if why.to_string().contains("has diverged")), "{error}");
 
     fs::remove_dir_all(site.data_dir(3)).unwrap();
-    nodes.push(start(&site, 3).await);
+    nodes.push(site.start::<InMemory>(3).await);
     count_to(&nodes[2], 6).await;
     assert!(nodes[2].read_stale(InMemory::count) < 100);
     stop(nodes).await;
-}
-
-#[tokio::test]
-async fn a_node_with_writes_that_the_majority_lacks_stops_until_its_disk_is_replaced() {
-    roll_back_majority(Site::start).await;
 }

@@ -1,8 +1,9 @@
 //! The life of further groups: their bootstrap, their members and their deletion.
 
-use raft_host::disk::Disk;
+use raft_host::disk::{Disk, WriteBatch};
 
 use super::*;
+use crate::disk::appended;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -25,12 +26,10 @@ pub(super) async fn lists<M: Kind>(node: &Host<M>, groups: &[u64]) {
     until("the list", async || node.groups().await.is_ok_and(|list| list.iter().eq(expected()))).await;
 }
 
-/// Checks that node 1 doesn't bootstrap its group again when `restart` starts it without its disk.
-pub(super) async fn lose_initial_voter(
-    site: &Site,
-    nodes: Vec<Host<InMemory>>,
-    restart: impl Future<Output = Host<InMemory>>,
-) {
+#[tokio::test]
+async fn an_initial_voter_that_has_lost_its_disk_does_not_bootstrap_its_group_again() {
+    let site = Site::new(3).await.with(hasty);
+    let nodes = site.start_voters::<InMemory>().await;
     let groups = open(&nodes, 7, &[1]).await;
     for voter in [2, 3].map(|number| Member::new(id(number), true)) {
         until("a voter", async || groups[0].set_member_with(voter.clone(), |_| ()).await.is_ok()).await;
@@ -42,13 +41,26 @@ pub(super) async fn lose_initial_voter(
     stop(nodes).await;
     fs::remove_dir_all(site.data_dir(1)).unwrap();
 
-    let again = open(&[restart.await], 7, &[1]).await.remove(0);
+    let again = open(&[site.start::<InMemory>(1).await], 7, &[1]).await.remove(0);
     let others = [site.start::<InMemory>(2).await, site.start(3).await];
     lists(&again, &[7]).await;
     assert!(again.write("+1").await.is_err());
     let _groups = open(&others, 7, &[]).await;
     let read = async || again.read(Linearizable, InMemory::count).await;
     until("the data", async || read().await.inspect(|count| assert!(*count >= 10)).is_ok()).await;
+}
+
+/// A directory of an early format has groups, but no list of them.
+#[tokio::test]
+async fn a_stored_group_is_listed_even_if_it_does_not_run() {
+    let site = Site::new(3).await.with(hasty);
+    let (mut disk, _) = Disk::open_existing(site.data_dir(1)).unwrap();
+    disk.writer.write(&[WriteBatch { group: GroupId(7), ..appended(1, 1..=2, 2) }], true).unwrap();
+    drop(disk);
+    let nodes = site.start_voters::<InMemory>().await;
+    let rival = open(&nodes[1..2], 7, &[2]).await;
+    lists(&nodes[1], &[7]).await;
+    assert!(rival[0].write("+1").await.is_err());
 }
 
 #[tokio::test]

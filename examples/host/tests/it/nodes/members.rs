@@ -91,7 +91,7 @@ async fn nodes_that_move_in_turn_find_each_other_with_outdated_settings() {
         nodes[number - 1].stop().await.unwrap();
         let moved = |it: &mut Settings| {
             it.listen = site.addr(place).to_owned();
-            it.members.insert(number as u64, it.listen.clone());
+            it.members.insert(number as u64, site.addr(place).to_owned());
         };
         nodes[number - 1] = site.start_with(number, moved).await;
         until("the node is healthy", async || nodes[number - 1].health().await.is_healthy()).await;

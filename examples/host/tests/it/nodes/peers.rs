@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use super::*;
 
@@ -25,16 +25,16 @@ fn greeting(content: &Value) -> Vec<u8> {
     frame(&[b"rafthost", &2_u16.to_be_bytes()[..], content.to_string().as_bytes()].concat())
 }
 
-/// Describes a node that knows this version of commands.
-fn peer(site: &Site, number: usize, commands: u32) -> Value {
+/// Describes a node.
+fn peer(site: &Site, number: usize) -> Value {
     json!({
         "cluster": "raft", "id": number, "directory": 1, "process": 1, "addr": site.addr(number),
-        "service_addr": "", "commands": commands, "silence_ms": 60_000, "relays": true,
+        "service_addr": "", "commands": 2, "silence_ms": 60_000, "reads_codes": true,
     })
 }
 
 fn hello(site: &Site, purpose: &str, from: usize, to: usize) -> Vec<u8> {
-    greeting(&json!({ "purpose": purpose, "from": peer(site, from, 2), "to": to }))
+    greeting(&json!({ "purpose": purpose, "from": peer(site, from), "to": to }))
 }
 
 /// Runs two nodes of three, and collects the log of the first.
@@ -114,22 +114,16 @@ async fn a_new_connection_of_a_peer_replaces_the_old_one() {
 }
 
 #[tokio::test]
-async fn a_node_whose_peers_were_rolled_back_too_late_names_the_way_out() {
-    let site = Site::new(2).await.with(electing);
-    let mut nodes = site.start_voters::<InMemory>().await;
-    until("the version", async || nodes[0].command_version() == 2).await;
-    stop(nodes.pop()).await;
-    let earlier = TcpListener::bind(site.addr(2)).await.unwrap();
-    let welcome = greeting(&json!({ "Accepted": peer(&site, 2, 1) }));
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = earlier.accept().await {
-            let _ = stream.write_all(&welcome).await;
-            rest(stream).await;
-        }
-    });
-    let advises =
-        async || nodes[0].health().await.fault().is_some_and(|it| it.detail.contains("stop all nodes"));
-    until("the advice", advises).await;
+async fn an_outdated_peer_is_refused_and_both_sides_learn_what_to_do() {
+    const REMEDY: &str = "node 3 runs a version that is too old: upgrade all nodes to 0.1.6 first";
+    let (site, _nodes, log) = without_third().await;
+    let mut outdated = peer(&site, 3);
+    outdated.as_object_mut().unwrap().remove("reads_codes");
+
+    let hello = greeting(&json!({ "purpose": "Control", "from": outdated, "to": 1 }));
+    let response = rest(send(&site, &hello).await).await;
+    assert!(response.contains(&format!(r#"{{"Refused":"{REMEDY}"#)), "{response}");
+    log.shows(&["refused a connection", REMEDY]).await;
 }
 
 #[tokio::test]

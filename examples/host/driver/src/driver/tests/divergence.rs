@@ -39,7 +39,7 @@ impl Cluster {
 #[test]
 fn a_follower_that_is_ahead_of_its_leader_stops() {
     for (old, new) in [(3, 0), (9, 3), (50, 3)] {
-        let (mut cluster, leader) = copied(EARLIER);
+        let (mut cluster, leader) = copied(CURRENT);
         cluster.write_many(leader, old);
         // A commit index reaches the disk with the next entry.
         cluster.write_many(leader, 1);
@@ -130,7 +130,7 @@ fn crashes_upgrades_rollbacks_and_lost_disks_raise_no_alarm() {
             cluster.disturb(20);
             let node = rng.u64(1..=3);
             cluster.kill(node);
-            cluster.install(node, rng.choice([EARLIER, CURRENT, DETECTING, DETECTING]).unwrap(), 2);
+            cluster.install(node, rng.choice([CURRENT, DETECTING, DETECTING]).unwrap(), 2);
             if phase == 5 {
                 cluster.wipe_disk(node);
             }
@@ -165,7 +165,7 @@ fn without_a_majority_all_nodes_continue_and_report_the_dispute() {
     let (mut cluster, leader) = copied(DETECTING);
     for (states, is_disputed) in [([1, 2, 3], true), ([4; 3], false)] {
         (1..).zip(states).for_each(|(node, state)| cluster.applier(node).machine.write().0 = state);
-        cluster.write(leader);
+        drop(cluster.write(leader));
         cluster.run(4 * SECOND);
         assert!((1..=3).all(|node| cluster.driver(node).disputed_digest().is_some() == is_disputed));
     }

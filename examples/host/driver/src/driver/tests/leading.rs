@@ -39,7 +39,7 @@ impl Cluster {
         let next = |it: &Cluster| it.leader().filter(|next| Some(*next) != before);
         (0..ticks).find_map(|_| {
             if let Some(leader) = self.leader().filter(|_| load == Busy) {
-                self.write(leader);
+                drop(self.write(leader));
             }
             self.within(1, |it| next(it).is_some());
             next(self)
@@ -149,7 +149,7 @@ fn an_idle_group_moves_to_its_preferred_node_and_then_sleeps() {
 #[test]
 fn a_requested_transfer_outweighs_the_priority_for_five_minutes() {
     let mut cluster = preferring([2, 0, 1]);
-    cluster.transfer(1, Some(2));
+    drop(cluster.transfer(1, Some(2)));
     assert_eq!(cluster.next_leader(SECOND, Idle), Some(2));
     cluster.stays(299 * SECOND, Idle);
     assert_eq!(cluster.next_leader(2 * SECOND, Idle), Some(1));
@@ -173,16 +173,13 @@ fn the_best_voter_follows_a_leader_that_stops_dies_or_is_removed() {
 }
 
 #[test]
-fn without_a_policy_or_without_reports_only_a_failed_disk_moves_leadership() {
-    for first in [CURRENT, Program { is_earlier: true, ..with_priority(0) }] {
-        let mut cluster = led_by_first(&[first, with_priority(0), with_priority(1)]);
-        assert_eq!(cluster.driver(1).report_of(id(2)).is_some(), !first.is_earlier);
-        cluster.hang_machine(1, true);
-        cluster.set_sync_time(1, 3..=3);
-        cluster.stays(30 * SECOND, Busy);
-        cluster.driver(1).disk_full(true);
-        assert_eq!(cluster.next_leader(SECOND, Busy), Some(2));
-    }
+fn without_a_policy_only_a_failed_disk_moves_leadership() {
+    let mut cluster = led_by_first(&[CURRENT, with_priority(0), with_priority(1)]);
+    cluster.hang_machine(1, true);
+    cluster.set_sync_time(1, 3..=3);
+    cluster.stays(30 * SECOND, Busy);
+    cluster.driver(1).disk_full(true);
+    assert_eq!(cluster.next_leader(SECOND, Busy), Some(2));
 }
 
 #[test]
@@ -204,7 +201,7 @@ fn a_full_node_returns_each_requested_transfer_at_once() {
     (2..=3).for_each(|node| cluster.driver(node).disk_full(true));
     for _ in 0..3 {
         cluster.stays(SECOND, Busy);
-        cluster.transfer(1, Some(2));
+        drop(cluster.transfer(1, Some(2)));
         assert_eq!(cluster.next_leader(SECOND, Busy), Some(2));
         assert_eq!(cluster.next_leader(SECOND, Busy), Some(1));
     }
@@ -265,7 +262,7 @@ fn a_sleeping_leader_knows_which_successor_has_all_links() {
     cluster.partition(2, 3);
     cluster.stays(SECOND, Idle);
     assert!(cluster.is_asleep());
-    cluster.transfer(1, None);
+    drop(cluster.transfer(1, None));
     assert_eq!(cluster.next_leader(SECOND, Idle), Some(4));
 }
 

@@ -27,7 +27,7 @@ impl Cluster {
 #[test]
 fn a_new_leader_does_not_take_a_removed_node_for_a_member() {
     let (mut cluster, [removed, ..]) = led(three(CURRENT));
-    cluster.commit_removal_of_leader(removed);
+    drop(cluster.commit_removal_of_leader(removed));
     let new = cluster.depose(removed);
     assert!(cluster.driver(new).roster.contains(id(removed)));
     let refused = AdminError::Refused(format!("node {removed} is new, so its address is required"));
@@ -105,7 +105,7 @@ fn writes_continue_while_the_members_change() {
                 let is_applied = (1..SECOND).any(|_| {
                     let mut write = cluster.write(writer);
                     cluster.run(1);
-                    matches!(write.try_recv(), Ok(Ok(_)))
+                    matches!(write.try_recv(), Ok(Some(Ok(_))))
                 });
                 assert!(is_applied, "seed {seed}: {change:?}");
             }
@@ -135,7 +135,7 @@ fn each_change_needs_a_barrier_of_its_own() {
 #[test]
 fn a_version_of_commands_counts_once_all_members_know_it() {
     let mut cluster = Cluster::start(Plan { has_spare: true, ..three(CURRENT) });
-    let versions = |it: &mut Cluster| [1, 2, 3].map(|node| it.driver(node).machine().command_version());
+    let versions = |it: &mut Cluster| [1, 2, 3].map(|node| it.driver(node).machine.command_version());
     (1..=4).for_each(|node| cluster.install(node, CURRENT, 1));
     for (upgraded, version) in [(2, 1), (3, 1), (1, 2)] {
         cluster.install(upgraded, CURRENT, 2);

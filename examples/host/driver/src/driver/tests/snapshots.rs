@@ -33,7 +33,7 @@ fn all_nodes_make_the_same_snapshots() {
         let mut made = [const { Vec::new() }; 3];
         for tick in 0..200 {
             if tick < 180 {
-                cluster.write(nodes[0]);
+                drop(cluster.write(nodes[0]));
             }
             cluster.run(1);
             made.iter_mut()

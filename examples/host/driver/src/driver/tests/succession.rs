@@ -7,7 +7,7 @@ use super::*;
 fn clusters(leases: bool) -> impl Iterator<Item = (Cluster, [u64; 3])> {
     (0..20).map(move |seed| {
         println!("seed {seed}");
-        led(Plan { seed, leases, ..three(if seed % 2 == 0 { CURRENT } else { EARLIER }) })
+        led(Plan { seed, leases, ..three(CURRENT) })
     })
 }
 
@@ -49,7 +49,7 @@ fn after_a_lease_read_a_leader_is_replaced_once_the_promises_have_expired() {
             let (answer, mut answered) = oneshot::channel();
             cluster.driver(leader).read(vec![Read { mode, answer }]);
             cluster.run(1);
-            assert_eq!(answered.try_recv(), Ok(Ok(())));
+            assert_eq!(answered.try_recv(), Ok(Some(Ok(()))));
             cluster.kill(leader);
             let ticks = (1..100).find(|_| cluster.within(1, |it| it.leader().is_some())).unwrap();
             assert!(expected.contains(&ticks), "{mode:?}: {ticks} ticks");

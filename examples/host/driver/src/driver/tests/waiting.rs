@@ -9,21 +9,21 @@ fn the_requests_of_a_replaced_leader_end_in_an_idle_cluster() {
     let writes = [(); 3].map(|()| cluster.write(leader));
     let mut change = cluster.change(leader, ConfChangeV2::add_learner(id(4)), true);
     cluster.depose(leader);
-    assert!(change.try_recv().is_err());
+    assert!(change.try_recv() == Ok(None));
     cluster.revive(leader);
     for write in writes {
         assert!(matches!(cluster.result_of(write), Err(WriteError::Superseded { .. })));
     }
-    assert!(matches!(change.try_recv(), Ok(Err(AdminError::NotDone(_)))));
+    assert!(matches!(change.try_recv(), Ok(Some(Err(AdminError::NotDone(_))))));
     assert_eq!(cluster.driver(leader).waiting(), 0);
 }
 
 #[test]
 fn a_request_is_forgotten_when_its_client_is_gone() {
     let (mut cluster, [leader, ..]) = led(Plan { leases: true, ..three(CURRENT) });
-    cluster.write(leader);
+    drop(cluster.write(leader));
     cluster.abandon_calls(leader);
-    cluster.write(leader);
+    drop(cluster.write(leader));
     let driver = cluster.driver(leader);
     driver.read(vec![Read { mode: ReadMode::Quorum, answer: oneshot::channel().0 }]);
     assert_eq!(driver.waiting(), 3);
@@ -38,10 +38,10 @@ fn a_call_ends_at_once_if_it_is_not_sent_or_loses_its_connection() {
     let [(first, mut unsent), (second, mut lost)] = [(); 2].map(|()| oneshot::channel());
     driver.call("".into(), first);
     driver.relays().iter().for_each(|(to, relay)| driver.unsent(*to, relay));
-    assert!(matches!(unsent.try_recv(), Ok(Err(AdminError::NotLeader))));
+    assert!(matches!(unsent.try_recv(), Ok(Some(Err(AdminError::NotLeader)))));
     driver.call("".into(), second);
     driver.on_disconnected(id(leader));
-    assert!(matches!(lost.try_recv(), Ok(Err(AdminError::Unknown(_)))));
+    assert!(matches!(lost.try_recv(), Ok(Some(Err(AdminError::Unknown(_))))));
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_forwarded_batch_fits_into_a_message_or_has_one_write() {
 fn an_equal_command_that_a_follower_had_already_leaves_no_doubt_about_its_write() {
     let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
     let before = cluster.driver(leader).raft.inspect().last_index();
-    cluster.write(leader);
+    drop(cluster.write(leader));
     assert!(cluster.within(SECOND, |it| it.driver(follower).raft.inspect().last_index() > before));
     cluster.withhold(move |message| message.from == id(leader));
     let mut write = cluster.write(follower);
@@ -89,5 +89,5 @@ fn an_equal_command_that_a_follower_had_already_leaves_no_doubt_about_its_write(
     cluster.driver(follower).relays();
     cluster.driver(follower).forwarding.on_restarted(id(leader));
     cluster.run(5 * SECOND);
-    assert!(matches!(write.try_recv(), Ok(Err(WriteError::Superseded { .. }))));
+    assert!(matches!(write.try_recv(), Ok(Some(Err(WriteError::Superseded { .. })))));
 }

@@ -22,8 +22,7 @@ use crate::node::calls::context::Context;
 use crate::node::calls::reading::Confirmation;
 use crate::request::admin_retries::LONG_PAUSE;
 
-pub(super) const NO_LEADER: &str =
-    "no reachable node of this release leads it: start or upgrade its nodes, or force the removal";
+pub(super) const NO_LEADER: &str = "no reachable node leads it: start its nodes, or force the removal";
 
 /// Brings the first group's members and its list of groups up to date.
 pub(super) struct Listing {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_has_its_released_encoding() {
+    fn an_unknown_outcome_has_a_fixed_encoding() {
         let reply = encode_reply(Err(AdminError::Unknown("late")));
         assert_eq!(reply, "\u{1}\"Unknown\"");
         assert!(matches!(decode_reply(reply), Err(error @ AdminError::Unknown(_)) if error != UNREADABLE));

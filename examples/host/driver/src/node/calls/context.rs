@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use crate::disk::GroupId;
 use crate::driver::AdminError;
+use crate::driver::Driver;
 use crate::handshake::{Identity, Known};
 use crate::node::admin::runtime::Runtime;
 use crate::node::files::budget::Budget;
 use crate::node::files::storage::Storage;
 use crate::node::settings::NodeSettings;
-use crate::node::state::group::GroupDriver;
 use crate::node::state::groups::Groups;
 use crate::oneshot::{self, Receiver, Sender};
+use crate::request::class::Class;
 
 /// A request in progress. Dropping it reports its result, or its last error.
 pub(crate) trait OpenRequest: Send {
@@ -29,16 +30,6 @@ pub(crate) trait OpenRequest: Send {
     fn bytes(&self) -> usize {
         0
     }
-}
-
-/// Each class of requests has its own share of a node's memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Class {
-    Write,
-    UrgentWrite,
-    Read,
-    /// A request of an operator, which ends by itself.
-    Administration,
 }
 
 /// The options that every kind of request has.
@@ -111,7 +102,7 @@ impl Context<'_> {
     }
 
     /// Returns the driver of a group, and lets the next turn look at it.
-    pub(crate) fn driver(&mut self, id: GroupId) -> Result<&mut GroupDriver, AdminError> {
+    pub(crate) fn driver(&mut self, id: GroupId) -> Result<&mut Driver, AdminError> {
         Ok(self.groups.touch(id).ok_or_else(|| AdminError::Refused(no_group(id)))?.current())
     }
 }
@@ -132,18 +123,12 @@ impl<T> Pending<T> {
 
     /// Returns the result once the attempt has ended, or `None` if it has none.
     pub(crate) fn poll(&mut self, request: &Current) -> Poll<Option<T>> {
-        // Within a busy task, polling tokio's receiver may postpone a result that has arrived.
-        match self.0.try_recv() {
-            Err(oneshot::error::TryRecvError::Empty) => Pin::new(&mut self.0)
-                .poll(&mut std::task::Context::from_waker(&request.waker))
-                .map(Result::ok),
-            result => Poll::Ready(result.ok()),
-        }
+        Pin::new(&mut self.0).poll(&mut std::task::Context::from_waker(&request.waker)).map(Result::ok)
     }
 
     /// Gives up the attempt. Returns its result if it has one.
     pub(super) fn abandon(mut self) -> Option<T> {
-        self.0.try_recv().ok()
+        self.0.try_recv().ok()?
     }
 }
 

@@ -2,9 +2,10 @@
 
 use raft_proto::Index;
 
-use super::context::{Class, Context, Next, OpenRequest, Scope};
+use super::context::{Context, Next, OpenRequest, Scope};
 use crate::driver::AdminError;
 use crate::health::ProblemKind;
+use crate::request::class::Class;
 
 type Callback = Box<dyn FnOnce(Result<Index, AdminError>) + Send>;
 

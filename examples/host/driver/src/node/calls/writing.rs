@@ -2,11 +2,12 @@
 
 use std::task::Poll;
 
-use super::context::{Class, Context, Next, OpenRequest, Pending, Scope, no_group};
+use super::context::{Context, Next, OpenRequest, Pending, Scope, no_group};
 use crate::driver::{Write, WriteError};
 use crate::machine::Machine;
 use crate::request::answer::WriteResult;
 use crate::request::attempt::Claim;
+use crate::request::class::Class;
 use crate::request::condition::Step;
 use crate::request::write::Applied;
 use crate::request::write_attempts::{Interruption, WriteAttempts};
@@ -19,7 +20,7 @@ type Callback<T> = Box<dyn FnOnce(WriteResult<T>) + Send>;
 pub(crate) struct Writing<M: Machine> {
     attempts: WriteAttempts,
     pending: Option<(Pending<WriteResult<M::Output>>, Claim)>,
-    /// Whether a leader was known when the last attempt began.
+    /// Whether a leader was known when the node last looked at this write.
     has_leader: bool,
     applied: Option<Applied<M::Output>>,
     done: Option<Callback<M::Output>>,
@@ -36,7 +37,6 @@ impl<M: Machine> Writing<M> {
         let left = cx.time_until(cx.current.deadline);
         let group = cx.groups.touch(scope.group).ok_or_else(|| WriteError::Refused(no_group(scope.group)))?;
         let now = group.condition();
-        self.has_leader = now.leader.is_some();
         if self.attempts.has_failed()
             && let step @ (Step::Wait | Step::End) = self.attempts.resume(now, left)
         {
@@ -45,7 +45,7 @@ impl<M: Machine> Writing<M> {
         let may_check = !self.attempts.is_checked() && cx.checks < CHECKS_PER_TURN;
         cx.checks += usize::from(may_check);
         let command =
-            self.attempts.begin(group.machine.shared::<M>(), group.driver.applied(), may_check, now)?;
+            self.attempts.begin(group.machine.shared::<M>(), || group.driver.applied(), may_check, now)?;
         let claim = Claim::default();
         let pending = Pending::begin(|answer| {
             let write = Write { number: cx.current.number, command, answer };
@@ -64,7 +64,7 @@ impl<M: Machine> Writing<M> {
             }
             Err(error) => {
                 let error = self.attempts.conclude(claim, error, self.has_leader);
-                Next::retry_if(self.attempts.on_failed(error, self.has_leader))
+                Next::retry_if(self.attempts.on_failed(error))
             }
         }
     }
@@ -72,12 +72,13 @@ impl<M: Machine> Writing<M> {
 
 impl<M: Machine> OpenRequest for Writing<M> {
     fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
+        self.has_leader = cx.groups.all.get(&scope.group).is_some_and(|it| it.driver.view().leader.is_some());
         if self.pending.is_none() {
             match self.begin(cx, scope) {
                 Ok(Step::Attempt) => {}
                 Ok(Step::Wait) => return Next::Wait,
                 Ok(Step::End) => return Next::End,
-                Err(error) => return Next::retry_if(self.attempts.on_failed(error, self.has_leader)),
+                Err(error) => return Next::retry_if(self.attempts.on_failed(error)),
             }
         }
         let Some(Poll::Ready(outcome)) = self.pending.as_mut().map(|(pending, _)| pending.poll(&cx.current))
@@ -88,7 +89,7 @@ impl<M: Machine> OpenRequest for Writing<M> {
     }
 
     fn class(&self) -> Class {
-        if self.attempts.is_urgent() { Class::UrgentWrite } else { Class::Write }
+        self.attempts.class()
     }
 
     fn bytes(&self) -> usize {

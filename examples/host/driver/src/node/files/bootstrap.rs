@@ -58,7 +58,7 @@ impl Bootstrap {
         open: impl FnOnce() -> Result<Disk, StartError>,
     ) -> Result<Bootstrap, StartError> {
         let (voters, own) = (settings.initial_voters()?, settings.identity(settings.new_uid(), 0)?);
-        if settings.restored_copy.is_some() || settings.hosted.is_unlabelled_copy {
+        if settings.restored_copy.is_some() || settings.is_unlabelled_copy {
             return refused("a new directory is no restored copy: remove that setting".to_owned());
         }
         let disk = open()?;
@@ -94,7 +94,7 @@ fn unstarted_voters(log: &LogReader) -> Option<Vec<NodeId>> {
 pub(crate) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
     let lone_voter = match unstarted_voters(log).as_deref() {
         Some([only]) if only.get() == settings.id => Some(*only),
-        Some(_) if settings.hosted.vouch => None,
+        Some(_) if settings.vouch => None,
         _ => return FirstStart::default(),
     };
     FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick)

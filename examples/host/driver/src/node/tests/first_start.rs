@@ -13,8 +13,8 @@ impl World {
 
     fn start_vouching(&mut self, node: u64, pre_vote: bool) {
         let mut settings = self.settings(node, 3);
-        settings.hosted.vouch = true;
-        settings.hosted.pre_vote = pre_vote;
+        settings.vouch = true;
+        settings.pre_vote = pre_vote;
         settings.bootstrap().unwrap();
         self.start_with(node, settings);
     }
@@ -42,7 +42,7 @@ fn a_lone_voter_takes_no_write_beside_a_member_with_a_cluster() {
         if peers != "running" {
             world.nodes.clear();
             if peers == "damaged" {
-                std::fs::remove_file(world.dir.path().join("2/log-1")).unwrap();
+                std::fs::remove_file(world.site.dir.path().join("2/log-1")).unwrap();
             }
             world.start(2, 3);
         }
@@ -73,7 +73,7 @@ fn a_lone_voter_stops_beside_a_damaged_member_that_has_lost_its_manifest() {
     let mut world = World::new(3);
     world.nodes.clear();
     for file in ["2/log-1", "2/MANIFEST"] {
-        std::fs::remove_file(world.dir.path().join(file)).unwrap();
+        std::fs::remove_file(world.site.dir.path().join(file)).unwrap();
     }
     world.start(2, 3);
     world.start_alone(4, 4);

@@ -6,7 +6,7 @@ use crate::disk::MemoryDisk;
 /// Returns all datagrams of a run with a crash, a lost disk and a repair.
 fn history(seed: u64) -> Vec<(u64, Bytes)> {
     let (mut world, disks) = (World::empty(), [(); 3].map(|()| MemoryDisk::new(seed)));
-    world.tune = |settings| settings.snapshot_every = 4;
+    world.site.tune = |settings| settings.snapshot_every = 4;
     let mut all = [1, 2, 3].map(|node| world.settings(node, 3).in_memory(disks[node as usize - 1].clone()));
     for settings in &all {
         settings.bootstrap().unwrap();
@@ -23,7 +23,7 @@ fn history(seed: u64) -> Vec<(u64, Bytes)> {
         world.settle();
         assert_eq!(world.read(node), Ok(10 * node as usize));
     }
-    assert_eq!(std::fs::read_dir(&world.dir).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(&world.site.dir).unwrap().count(), 0);
     std::mem::take(&mut world.sent)
 }
 

@@ -7,18 +7,20 @@ fn a_write_returns_its_index_and_keeps_its_options() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
     let once = WritePolicy::new().id(RequestId { client: 1, serial: 1 });
-    let applied = world.ask(follower, |done| Request::write_with("a", once.clone(), done)).unwrap();
+    let applied = world.ask(follower, |done| Request::write_with("a", once, done)).unwrap();
     assert_eq!((applied.index.get(), applied.output), (world.nodes[&leader].status(FIRST).unwrap().last, 1));
     let refused = world.ask(follower, |done| Request::write_with("a", once, done).without_forwarding());
     assert_eq!(refused, Err(WriteError::NotProposed(ProposeError::NotLeader { leader: id(leader) })));
 
     world.loses = Box::new(|_| true);
     world.run(3);
-    for (is_single, seconds) in [(true, 0), (false, 30)] {
+    for (is_single, seconds, why) in
+        [(true, 0, ProposeError::Campaigning), (false, 30, ProposeError::NoLeader)]
+    {
         let (start, policy) = (world.now, WritePolicy::new().single_attempt(is_single));
         let deadline = start + Duration::from_secs(30);
         let refused = world.ask(follower, |done| Request::write_with("b", policy, done).deadline(deadline));
-        assert_eq!(refused, Err(WriteError::NotProposed(ProposeError::NoLeader)));
+        assert_eq!(refused, Err(WriteError::NotProposed(why)));
         assert_eq!((world.now - start).as_secs_f64().round(), f64::from(seconds));
     }
 }

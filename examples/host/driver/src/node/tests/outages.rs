@@ -4,23 +4,23 @@ use super::late_jobs::Database;
 use super::*;
 use crate::OnDisk;
 
-struct Cluster {
+struct Databases {
     dir: TempDir,
-    databases: [Database; 3],
-    nodes: BTreeMap<u64, Node<OnDisk<Database>>>,
-    now: Duration,
+    all: [Database; 3],
 }
 
-impl Cluster {
+impl Site<OnDisk<Database>> for Databases {}
+
+impl Cluster<OnDisk<Database>, Databases> {
     fn settings(&self, node: u64) -> NodeSettings {
         let members = (1..=3).map(|it| (it, format!("node:{it}")));
-        let mut settings = NodeSettings::new(node, self.dir.path().join(node.to_string()), members);
+        let mut settings = NodeSettings::new(node, self.site.dir.path().join(node.to_string()), members);
         (settings.log, settings.snapshot_every) = (logging::with(logging::Level::Error, |_, _| ()), 2_000);
         settings
     }
 
     fn start(&mut self, node: u64) {
-        let database = self.databases[node as usize - 1].clone();
+        let database = self.site.all[node as usize - 1].clone();
         let machine = on_disk([], || Ok(database.clone()));
         self.nodes.insert(node, Node::start(self.settings(node), machine, self.now).unwrap());
     }
@@ -28,30 +28,17 @@ impl Cluster {
     /// Runs for so many seconds, in which this node gets 1,000 writes each.
     fn run(&mut self, seconds: u32, writer: Option<u64>) {
         for _ in 0..20 * seconds {
-            self.now += Duration::from_millis(50);
             if let Some(node) = writer.and_then(|it| self.nodes.get_mut(&it)) {
                 (0..50).for_each(|_| node.handle(self.now, Input::Request(Request::write("a", drop))));
             }
-            while let Some(node) = self.nodes.values_mut().find(|it| it.next_deadline() <= self.now) {
-                match node.poll(self.now).unwrap() {
-                    Some(Action::Run(job)) => node.handle(self.now, Input::Done(job.run())),
-                    Some(Action::Send(_, datagram)) => {
-                        if let Some(peer) = self.nodes.get_mut(&datagram.to().get()) {
-                            peer.handle(self.now, Input::Datagram(datagram));
-                        }
-                    }
-                    Some(Action::Restart) => panic!("a node has failed"),
-                    None => {}
-                }
-            }
+            self.within(Duration::from_millis(50), |_| None::<()>);
         }
     }
 }
 
 #[test]
 fn it_gets_the_missed_entries_instead_of_the_database() {
-    let (databases, nodes, now) = Default::default();
-    let mut cluster = Cluster { dir: scratch(), databases, nodes, now };
+    let mut cluster = Cluster::on(Databases { dir: scratch(), all: Default::default() });
     for node in 1..=3 {
         cluster.settings(node).bootstrap().unwrap();
         cluster.start(node);

@@ -117,7 +117,7 @@ fn a_repair_waits_for_each_group_and_bootstraps_none() {
     world.nodes.remove(&2);
     world.start(2, 3);
     let mut alone = world.settings(3, 3);
-    alone.hosted.vouch = true;
+    alone.vouch = true;
     alone.members.retain(|id, _| *id == 3);
     world.start_with(3, alone);
     world.assert_waits(3, "group 1 has no healthy majority");

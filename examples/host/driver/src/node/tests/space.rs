@@ -8,7 +8,7 @@ fn small_log(settings: &mut NodeSettings) {
 }
 
 fn log_bytes(world: &World, node: u64) -> u64 {
-    let files = std::fs::read_dir(world.dir.path().join(node.to_string())).unwrap().map(Result::unwrap);
+    let files = std::fs::read_dir(world.site.dir.path().join(node.to_string())).unwrap().map(Result::unwrap);
     let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("log-"));
     logs.map(|file| file.metadata().unwrap().len()).sum()
 }
@@ -67,8 +67,8 @@ fn a_full_list_of_groups_refuses_a_new_one_by_name() {
     };
     let mut deletions = Vec::from_iter((u64::MAX - 38_000..u64::MAX).map(delete));
     world.run(2);
-    assert_eq!(deletions[37_000].try_recv(), Ok(Ok(())));
-    assert!(matches!(deletions[37_999].try_recv(), Ok(Err(AdminError::Refused(_)))));
+    assert_eq!(deletions[37_000].try_recv(), Ok(Some(Ok(()))));
+    assert!(matches!(deletions[37_999].try_recv(), Ok(Some(Err(AdminError::Refused(_))))));
     let added = world.nodes.get_mut(&1).unwrap().add_group(GroupId(1), [id(1)], Text::default());
     assert!(added.unwrap_err().to_string().starts_with("the list of groups is full"));
 }

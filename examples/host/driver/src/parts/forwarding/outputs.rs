@@ -48,18 +48,12 @@ pub(super) struct Outputs {
     /// The outputs in the order of the log. One that has found its caller is `None`.
     unclaimed: VecDeque<(LogPosition, Option<Kept>)>,
     claimed: Vec<(Box<dyn KeptOutput>, Answer)>,
-    pub(super) memory: OutputMemory,
+    memory: OutputMemory,
 }
 
 impl Outputs {
-    pub(super) fn new(output: OutputType) -> Outputs {
-        Outputs {
-            output,
-            until: Index::ZERO,
-            unclaimed: VecDeque::new(),
-            claimed: Vec::new(),
-            memory: OutputMemory::default(),
-        }
+    pub(super) fn new(output: OutputType, memory: OutputMemory) -> Outputs {
+        Outputs { output, until: Index::ZERO, unclaimed: VecDeque::new(), claimed: Vec::new(), memory }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -114,8 +108,8 @@ mod tests {
 
     #[test]
     fn the_groups_of_a_node_share_the_memory_for_outputs() {
-        let mut groups = [OutputType::of::<()>(); 2].map(Outputs::new);
-        groups[1].memory = groups[0].memory.clone();
+        let memory = OutputMemory::default();
+        let mut groups = [(); 2].map(|()| Outputs::new(OutputType::of::<()>(), memory.clone()));
         let keep = |group: &mut Outputs, index| {
             group.keep(LogPosition::new(Term::new(1), Index::new(index)), 1, 1 << 20).is_some()
         };

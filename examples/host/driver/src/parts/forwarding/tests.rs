@@ -9,6 +9,10 @@ use crate::request::write::{Applied, Write};
 
 const TERM: Term = Term::new(1);
 
+fn part() -> Forwarding {
+    Forwarding::new(0, OutputType::of::<()>(), OutputMemory::default())
+}
+
 /// Forwards each byte as a command to node 2, in one batch.
 fn forward(
     part: &mut Forwarding,
@@ -19,27 +23,28 @@ fn forward(
         (AnyWrite::from(Write { number: 0, command: vec![*command].into(), answer }), outcome)
     };
     let (writes, outcomes) = commands.iter().map(write).unzip();
-    part.forward(id(2), TERM, Index::ZERO, writes, &peers(), &mut Outbox::new());
+    part.forward(id(2), TERM, Index::ZERO, writes, &mut Outbox::new());
     outcomes
 }
 
 #[test]
-fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
-    let (mut part, mut placed) = (Forwarding::new(0, OutputType::of::<()>()), Vec::new());
+fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches_of_a_restarted_leader() {
+    let (mut part, mut placed) = (part(), Vec::new());
     let [mut earlier, mut answered, _later] = [b"abc", b"def", b"ghi"].map(|it| forward(&mut part, it));
     part.on_refused(id(3), 2, Refusal::DiskFull);
     assert_eq!((part.len(), part.progress()), (9, (0, 3)), "node 3 wasn't asked");
+    part.on_restarted(id(2));
     let (first, refused) = (Index::new(5), vec![(1, String::new())]);
     part.on_appended(id(2), 2, first, refused, first, |at, it| placed.push((at.index, it.command[0])));
-    assert!(matches!(earlier[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
-    assert!(matches!(answered[0].try_recv(), Ok(Err(WriteError::Unknown(_)))), "it is applied already");
-    assert!(matches!(answered[1].try_recv(), Ok(Err(WriteError::Refused(_)))));
+    assert!(matches!(earlier[0].try_recv(), Ok(Some(Err(WriteError::Unknown(_))))));
+    assert!(matches!(answered[0].try_recv(), Ok(Some(Err(WriteError::Unknown(_))))), "it is applied already");
+    assert!(matches!(answered[1].try_recv(), Ok(Some(Err(WriteError::Refused(_))))));
     assert_eq!((placed, part.progress(), part.unanswered_bytes), (vec![(first.next(), b'f')], (2, 3), 3));
 }
 
 #[test]
 fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
-    let mut part = Forwarding::new(0, OutputType::of::<()>());
+    let mut part = part();
     let mut outcomes = forward(&mut part, b"ab");
     let log = (1..).map(Index::new).zip(["b", "a", "b", "a", "b", "b"].map(Bytes::from));
     let kept = log.filter_map(|(at, it)| Some((at, part.keep_output(LogPosition::new(TERM, at), &it)?)));
@@ -51,36 +56,35 @@ fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
         answer.send(Ok(Applied { term: TERM, index, output: () }));
         part.pass_on_outputs();
     }
-    assert!(outcomes.iter_mut().map(|it| it.try_recv().unwrap().unwrap().index.get()).eq([4, 5]));
+    assert!(outcomes.iter_mut().map(|it| it.try_recv().unwrap().unwrap().unwrap().index.get()).eq([4, 5]));
     repeated(&mut part, 1);
     assert!(part.outputs.is_empty());
 }
 
 #[test]
 fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
-    let (mut part, mut log) =
-        (Forwarding::new(0, OutputType::of::<()>()), MemoryStorage::new_cluster([id(1)]));
+    let (mut part, mut log) = (part(), MemoryStorage::new_cluster([id(1)]));
     let mut outcomes = forward(&mut part, b"ab");
     log.append(&vec![Entry::normal(TERM, Index::new(1), Bytes::from("a"))].into()).unwrap();
     for (term, waiting) in [(1, 2), (2, 0)] {
         part.outdated(LogPosition::new(Term::new(term), Index::new(2)), &log);
         assert_eq!(part.len(), waiting);
     }
-    assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
-    assert!(matches!(outcomes[1].try_recv(), Ok(Err(WriteError::Superseded { .. }))));
+    assert!(matches!(outcomes[0].try_recv(), Ok(Some(Err(WriteError::Unknown(_))))));
+    assert!(matches!(outcomes[1].try_recv(), Ok(Some(Err(WriteError::Superseded { .. })))));
 }
 
 #[test]
 fn a_refusal_ends_its_batch_with_the_reason() {
-    let mut part = Forwarding::new(0, OutputType::of::<()>());
+    let mut part = part();
     let mut outcomes = forward(&mut part, b"a");
     part.on_refused(id(2), 1, Refusal::DiskFull);
-    assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::DiskFull))));
+    assert!(matches!(outcomes[0].try_recv(), Ok(Some(Err(WriteError::DiskFull)))));
 }
 
 #[test]
 fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
-    let mut part = Forwarding::new(0, OutputType::of::<()>());
+    let mut part = part();
     part.on_proposed(id(2), Index::new(5));
     assert_eq!([4, 5, 6].map(|commit| part.awaits_commit(id(2), commit.into())), [true, true, false]);
 }
@@ -88,7 +92,6 @@ fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
 fn peers() -> Peers {
     let mut peers = Peers::default();
     peers.set_connected(id(2));
-    peers.set_protocol(id(2), TOLERANT);
     peers
 }
 
@@ -101,7 +104,7 @@ fn repeated(part: &mut Forwarding, ticks: u64) -> Vec<u64> {
 
 #[test]
 fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replies_arrive() {
-    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
+    let mut part = part();
     let _outcomes = [b"a"; 9].map(|it| forward(&mut part, it));
     for answered in 1..=6 {
         part.on_refused(id(2), answered, Refusal::DiskFull);
@@ -116,7 +119,7 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
 
 #[test]
 fn the_fate_of_a_copy_says_nothing_about_the_first_one() {
-    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
+    let mut part = part();
     let _outcomes = forward(&mut part, b"a");
     assert_eq!(repeated(&mut part, 2), [1]);
     part.on_unsent(id(2), &part.unanswered[&1].relay(1));
@@ -145,7 +148,7 @@ fn sent(part: &mut Forwarding, ticks: u64) -> Vec<(u64, usize)> {
 #[test]
 fn each_copy_of_a_batch_needs_the_reply_to_a_probe_that_was_sent_after_the_last() {
     const COMMANDS: usize = SMALL_BATCH + 1;
-    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
+    let mut part = part();
     let _outcomes = forward(&mut part, &[0; COMMANDS]);
     assert_eq!(sent(&mut part, 6), [(2, 0), (3, 0), (4, 0)]);
     part.on_unsent(id(2), &Relay::Propose { id: 4, term: TERM, commands: Vec::new() });

@@ -43,8 +43,7 @@ use std::time::Duration;
 ///   sleeping group acts on a new rating when it wakes.
 /// - A state machine may take a minute longer to prepare a snapshot for a peer. A query that holds up
 ///   commands counts as a hang.
-/// - A node of a release without reports of its condition is asked only if the leader's disk is full,
-///   unreadable or hangs.
+/// - A node whose report hasn't arrived is asked only if the leader's disk is full, unreadable or hangs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct LeaderPolicy {

@@ -102,8 +102,8 @@ impl Transfers {
 
     /// Forgets requests whose clients no longer wait.
     pub(crate) fn prune(&mut self) {
-        self.started.retain(|transfer| !transfer.answer.is_closed());
-        self.handed_over.retain(|transfer| !transfer.answer.is_closed());
+        self.started.retain(|transfer| !transfer.answer.is_canceled());
+        self.handed_over.retain(|transfer| !transfer.answer.is_canceled());
     }
 }
 
@@ -126,9 +126,9 @@ mod tests {
             transfers.started.push(Waiting { to: node(2), answer });
             transfers.led_by(node(1));
             transfers.transferred(TransferOutcome { to: node(2), end: TransferEnd::SteppedDown });
-            assert!(answered.try_recv().is_err(), "no leader is known yet");
+            assert!(answered.try_recv() == Ok(None), "no leader is known yet");
             transfers.led_by(node(leader));
-            assert_eq!(answered.try_recv().unwrap(), expected);
+            assert_eq!(answered.try_recv().unwrap().unwrap(), expected);
         }
     }
 }

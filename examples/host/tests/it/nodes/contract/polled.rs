@@ -1,158 +1,131 @@
 //! Carries the table on `Node`s, in one loop with virtual time.
 
-use std::collections::BTreeMap;
+#[path = "../../../../driver/src/node/tests/cluster.rs"]
+mod cluster;
+
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
 use raft_host::disk::MemoryDisk;
 use raft_host::node::{self, Action, Datagram, Done, Input, Job, JobKind, WritePolicy};
 use raft_host::slog::{Discard, Logger, o};
-use raft_host::{AddressBook, Node, NodeSettings, ReadMode, Status};
+use raft_host::{AddressBook, Bytes, Fatal, Machine, Node, NodeSettings, ReadMode, Status};
 
+use self::cluster::{Cluster, Site};
 use super::requests::{Operation, Request, describe, describe_change, transfer};
 use super::steps::Carrier;
 use crate::nodes::*;
 
 const FIRST: GroupId = GroupId::FIRST;
 
-pub(super) struct Nodes {
-    nodes: BTreeMap<usize, Node<Durable>>,
+pub(super) struct Nodes(Cluster<Durable, Machines>);
+
+struct Machines {
     voters: usize,
     disks: [MemoryDisk; 5],
     places: [Place; 5],
-    now: Duration,
-    in_flight: Vec<(usize, Datagram)>,
-    isolated: Option<usize>,
     /// The jobs that wait at a closed gate, with their nodes.
-    stuck: Vec<(usize, JoinHandle<Done>)>,
+    stuck: Vec<(u64, JoinHandle<Done>)>,
 }
 
-impl Nodes {
+impl Machines {
     fn settings(&self, number: usize) -> NodeSettings {
         let members = (1..=self.voters).chain([number]).map(|it| (it as u64, format!("node:{it}")));
         let mut settings = NodeSettings::new(number as u64, "unused", members);
         (settings.timeout, settings.log) = (LIMIT, Logger::root(Discard, o!()));
-        settings.hosted.service_addr = format!("service:{number}");
+        settings.service_addr = format!("service:{number}");
         settings.in_memory(self.disks[number - 1].clone())
     }
 
-    fn step(&mut self) {
-        let next = self.nodes.values().map(Node::next_deadline).min().unwrap_or(Duration::MAX);
-        let soon = self.now + Duration::from_millis(1);
-        self.now = if self.in_flight.is_empty() && next != Duration::MAX { next.max(soon) } else { soon };
-        for (to, datagram) in std::mem::take(&mut self.in_flight) {
-            let is_lost = self.isolated.is_some_and(|it| it == to || id(it) == datagram.from());
-            if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
-                node.handle(self.now, Input::Datagram(datagram));
-            }
-        }
-        for (number, job) in std::mem::take(&mut self.stuck) {
-            self.await_job(number, job);
-        }
-        for number in Vec::from_iter(self.nodes.keys().copied()) {
-            while let Some(action) = self.nodes.get_mut(&number).unwrap().poll(self.now).unwrap() {
-                match action {
-                    Action::Send(addr, datagram) => {
-                        let to = addr.strip_prefix("node:").and_then(|to| to.parse().ok());
-                        self.in_flight.extend(to.map(|to| (to, datagram)));
-                    }
-                    Action::Run(job) => self.run(number, job),
-                    other => panic!("node {number} asks for {other:?}"),
-                }
-            }
-        }
-    }
-
-    fn run(&mut self, number: usize, job: Job) {
-        let place = &self.places[number - 1];
-        if job.kind() == JobKind::Apply && (place.applying.is_closed() || place.installing.is_closed()) {
-            self.await_job(number, thread::spawn(|| job.run()));
-        } else {
-            self.nodes.get_mut(&number).unwrap().handle(self.now, Input::Done(job.run()));
-        }
-    }
-
     /// Waits until a job has ended or is stuck, so that its thread can't change the order of events.
-    fn await_job(&mut self, number: usize, job: JoinHandle<Done>) {
-        let place = &self.places[number - 1];
+    fn await_job(&mut self, node: u64, job: JoinHandle<Done>) -> Option<Done> {
+        let place = &self.places[node as usize - 1];
         while !job.is_finished() {
             if [&place.applying, &place.installing].iter().any(|gate| gate.is_closed() && gate.waiting() > 0)
             {
-                return self.stuck.push((number, job));
+                self.stuck.push((node, job));
+                return None;
             }
             thread::yield_now();
         }
-        self.nodes.get_mut(&number).unwrap().handle(self.now, Input::Done(job.join().unwrap()));
+        Some(job.join().unwrap())
     }
+}
 
-    fn step_until(&mut self, mut holds: impl FnMut(&Nodes) -> bool) {
-        let end = self.now + LIMIT;
-        while !holds(self) {
-            assert!(self.now < end, "the nodes don't settle");
-            self.step();
+impl Site<Durable> for Machines {
+    fn run(&mut self, node: u64, job: Job) -> Option<Done> {
+        let place = &self.places[node as usize - 1];
+        if job.kind() == JobKind::Apply && (place.applying.is_closed() || place.installing.is_closed()) {
+            self.await_job(node, thread::spawn(|| job.run()))
+        } else {
+            Some(job.run())
         }
     }
 
-    fn is_ready(&self) -> bool {
-        let is_ready = |node: &Node<Durable>| {
-            node.health().is_healthy() && node.machine(FIRST).is_some_and(|it| it.command_version() == 2)
-        };
-        self.nodes.values().all(is_ready)
+    fn finished(&mut self) -> Vec<(u64, Done)> {
+        let stuck = std::mem::take(&mut self.stuck);
+        stuck.into_iter().filter_map(|(node, job)| Some((node, self.await_job(node, job)?))).collect()
     }
+}
+
+impl Nodes {
+    fn step_until(&mut self, mut holds: impl FnMut(&Cluster<Durable, Machines>) -> bool) {
+        self.0.within(LIMIT, |it| holds(it).then_some(())).expect("the nodes don't settle");
+    }
+}
+
+fn is_ready(node: &Node<Durable>) -> bool {
+    node.health().is_healthy() && node.machine(FIRST).is_some_and(|it| it.command_version() == 2)
 }
 
 impl Carrier for Nodes {
     const IS_HOST: bool = false;
 
     async fn new(voters: usize) -> Nodes {
-        let cluster = Nodes {
-            nodes: BTreeMap::new(),
-            voters,
-            disks: [1, 2, 3, 4, 5].map(MemoryDisk::new),
-            places: Default::default(),
-            now: Duration::ZERO,
-            in_flight: Vec::new(),
-            isolated: None,
-            stuck: Vec::new(),
-        };
-        (1..=voters).for_each(|number| cluster.settings(number).bootstrap().unwrap());
-        cluster
+        let disks = [1, 2, 3, 4, 5].map(MemoryDisk::new);
+        let site = Machines { voters, disks, places: Default::default(), stuck: Vec::new() };
+        (1..=voters).for_each(|number| site.settings(number).bootstrap().unwrap());
+        Nodes(Cluster::on(site))
     }
 
     async fn start(&mut self, number: usize, campaigns: bool) {
-        let mut settings = self.settings(number);
+        let Cluster { nodes, site, now, .. } = &mut self.0;
+        let mut settings = site.settings(number);
         settings.election_ticks = if campaigns { 10 } else { 100 };
-        let node = Node::start(settings, Durable::source(&self.places[number - 1]), self.now);
-        self.nodes.insert(number, node.unwrap());
+        let node = Node::start(settings, Durable::source(&site.places[number - 1]), *now);
+        nodes.insert(number as u64, node.unwrap());
     }
 
     async fn stop(&mut self, number: usize) {
-        self.nodes.remove(&number).unwrap().stop().unwrap();
-        self.in_flight.retain(|(_, datagram)| datagram.from() != id(number));
-        self.nodes.values_mut().for_each(|node| node.handle(self.now, Input::Disconnected(id(number))));
+        let Cluster { nodes, sent, arrived, now, .. } = &mut self.0;
+        nodes.remove(&(number as u64)).unwrap().stop().unwrap();
+        sent.drain(..std::mem::take(arrived));
+        sent.retain(|(_, bytes)| Datagram::decode(bytes.clone()).unwrap().from() != id(number));
+        nodes.values_mut().for_each(|node| node.handle(*now, Input::Disconnected(id(number))));
     }
 
     fn wipe_log(&mut self, number: usize) {
-        self.disks[number - 1].wipe();
+        self.0.site.disks[number - 1].wipe();
     }
 
     fn place(&mut self, number: usize) -> &mut Place {
-        &mut self.places[number - 1]
+        &mut self.0.site.places[number - 1]
     }
 
     async fn settle(&mut self) {
         let leader = |node: &Node<Durable>| node.view(FIRST)?.leader;
-        self.step_until(Nodes::is_ready);
-        if leader(&self.nodes[&1]) != Some(id(1)) {
+        self.step_until(|it| it.nodes.values().all(is_ready));
+        if leader(&self.0.nodes[&1]) != Some(id(1)) {
             let (answer, answered) = channel();
             self.begin(1, transfer(1), answer);
             self.step_until(|_| answered.try_recv().is_ok());
         }
-        self.step_until(|it| it.is_ready() && it.nodes.values().all(|node| leader(node) == Some(id(1))));
+        self.step_until(|it| it.nodes.values().all(|node| is_ready(node) && leader(node) == Some(id(1))));
     }
 
     fn isolate(&mut self, number: Option<usize>) {
-        self.isolated = number;
+        self.0.loses =
+            Box::new(move |it| number.is_some_and(|number| [it.from(), it.to()].contains(&id(number))));
     }
 
     fn begin(&mut self, number: usize, request: Request, result: Sender<String>) {
@@ -179,23 +152,23 @@ impl Carrier for Nodes {
             Operation::Transfer(to) => node::Request::transfer(Some(to), move |it| send(describe(it))),
         };
         if let Some(time) = request.time {
-            made = made.deadline(self.now + time);
+            made = made.deadline(self.0.now + time);
         }
         if !request.forwards {
             made = made.without_forwarding();
         }
-        self.nodes.get_mut(&number).unwrap().handle(self.now, Input::Request(made));
+        self.0.nodes.get_mut(&(number as u64)).unwrap().handle(self.0.now, Input::Request(made));
     }
 
     async fn status(&self, number: usize) -> Status {
-        self.nodes[&number].status(FIRST).unwrap()
+        self.0.nodes[&(number as u64)].status(FIRST).unwrap()
     }
 
     fn now(&self) -> Duration {
-        self.now
+        self.0.now
     }
 
     async fn pass_time(&mut self) {
-        self.step();
+        self.0.step();
     }
 }

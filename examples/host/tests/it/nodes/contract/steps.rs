@@ -35,8 +35,9 @@ pub(super) trait Carrier {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Expected {
     Both(&'static str),
-    /// A difference that `NODE.md` documents.
-    Differs {
+    /// The request uses `administer`, `leaderless_timeout` or an option of a read. A `Node` has none of these,
+    /// and gets the plain request.
+    HostOnly {
         host: &'static str,
         node: &'static str,
     },
@@ -162,8 +163,8 @@ impl Expected {
     fn on<C: Carrier>(self) -> &'static str {
         match self {
             Expected::Both(result) => result,
-            Expected::Differs { host, .. } if C::IS_HOST => host,
-            Expected::Differs { node, .. } => node,
+            Expected::HostOnly { host, .. } if C::IS_HOST => host,
+            Expected::HostOnly { node, .. } => node,
         }
     }
 

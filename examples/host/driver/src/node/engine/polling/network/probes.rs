@@ -18,7 +18,7 @@ impl Probes {
     /// Ends the probes whose time is up. Returns the nodes to greet, and their addresses.
     pub(super) fn tick(&mut self, now: Duration) -> Vec<(NodeId, String)> {
         let is_over = |(probe, deadline): &mut (Probe, Option<Duration>)| {
-            now >= *deadline.get_or_insert(now.saturating_add(probe.time)) || probe.answer.is_closed()
+            now >= *deadline.get_or_insert(now.saturating_add(probe.time)) || probe.answer.is_canceled()
         };
         for (probe, _) in self.0.extract_if(.., is_over) {
             let _ = probe.answer.send(Found::Nothing("start it first, and check its address".to_owned()));

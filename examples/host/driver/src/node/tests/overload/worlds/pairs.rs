@@ -8,28 +8,7 @@ use super::costs::{Cost, Records};
 use super::kinds;
 
 /// The losses against the last release that the changelog names. Empty this list at a release.
-const TRADES: &[Trade] = &[
-    Trade {
-        kinds: &["pool", "pool beside others"],
-        costs: &["p99 of writes during", "p99 of writes after"],
-        reason: "the writes of a pool wait and succeed again, instead of being refused early",
-    },
-    Trade {
-        kinds: &["overload", "lasting overload"],
-        costs: &["p99 of late writes"],
-        reason: "a node probes whether its overload is over",
-    },
-    Trade {
-        kinds: &["import on the leader", "import on a follower"],
-        costs: &["p99 of late writes"],
-        reason: "the import leaves the other nodes their share",
-    },
-    Trade {
-        kinds: &["transfer"],
-        costs: &["p99 of writes during", "p99 of writes after"],
-        reason: "a slow leader doesn't return leadership to a drained node",
-    },
-];
+const TRADES: &[Trade] = &[];
 
 /// Returns whether a cost is a tenth above or below the other, plus its slack.
 fn compare(own: Cost, other: Cost) -> Ordering {
