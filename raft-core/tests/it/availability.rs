@@ -53,7 +53,7 @@ fn a_restarted_node_takes_no_newest_voter_from_its_applied_entries() {
     assert_new_voter_catches_up(&mut cluster);
 }
 
-/// Otherwise nodes 1 and 2 could decide without node 4, and with 0.1.2 nodes 3 and 4 without node 2.
+/// Otherwise nodes 1 and 2 could decide without node 4.
 #[test]
 fn adding_another_voter_again_is_a_change_of_the_electorate() {
     let mut cluster = with_empty_voter(&[1, 2, 3]);

@@ -143,6 +143,7 @@ impl Failure {
     pub(crate) fn of_write(error: &WriteError, with_session: bool) -> Failure {
         match error {
             WriteError::NotProposed(_)
+            | WriteError::CatchingUp
             | WriteError::Overloaded
             | WriteError::Superseded { .. }
             | WriteError::Refused(_)

@@ -27,20 +27,20 @@ pub(super) fn unstamped(command: &Bytes) -> Bytes {
 /// Receives the outcome of a write once it is checked.
 pub(super) type OnChecked = Box<dyn FnOnce(AnyWriteResult) + Send + Sync>;
 
-/// Returns a caller, and the channel in which it gives the output its type back.
-pub(super) fn typed_caller<T: Output>() -> (OnChecked, Receiver<Result<Applied<T>, WriteError>>) {
-    let (sender, receiver) = oneshot::channel();
-    let caller = |result: AnyWriteResult| match result {
+/// Returns a caller that gives the output its type back, and passes the outcome to `done`.
+pub(super) fn typed_caller<T: Output>(
+    done: impl FnOnce(Result<Applied<T>, WriteError>) + Send + Sync + 'static,
+) -> OnChecked {
+    Box::new(|result: AnyWriteResult| match result {
         Ok(Applied { term, index, output }) => {
             let output: Box<dyn Any> = output;
             debug_assert!(output.is::<T>(), "all writes of a run have one type of output");
             if let Ok(output) = output.downcast() {
-                let _ = sender.send(Ok(Applied { term, index, output: *output }));
+                done(Ok(Applied { term, index, output: *output }));
             }
         }
-        Err(error) => drop(sender.send(Err(error))),
-    };
-    (Box::new(caller), receiver)
+        Err(error) => done(Err(error)),
+    })
 }
 
 struct WriteCall {

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::fmt::Debug;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use super::replica::Replica;
 use crate::disk::{GroupId, Uid};
 use crate::machine::Machine;
 use crate::node::{Input, WritePolicy};
-use crate::oneshot::Receiver;
 use crate::request::write::{Applied, WriteError};
 
 /// The simulated time between two turns of a [service](super::Simulation::service).
@@ -95,9 +95,9 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
     /// Makes one attempt at a write on a node, after this turn. The channel closes without an outcome if the
     /// node is down, crashes or abandons its calls.
     pub fn write(&mut self, id: NodeId, command: Bytes) -> Receiver<Outcome<M>> {
-        let (caller, outcome) = typed_caller();
+        let (answer, outcome) = channel();
         if self.replica(id).is_some() {
-            self.writes.push((id, command, caller));
+            self.writes.push((id, command, typed_caller(move |result| drop(answer.send(result)))));
         }
         outcome
     }

@@ -149,7 +149,9 @@ impl From<Unserved> for Error {
             Unserved::Read(ReadError::TimedOut) => Error::TIMEOUT,
             Unserved::NoLeader(_)
             | Unserved::Read(_)
-            | Unserved::Write(WriteError::NotProposed(_) | WriteError::Superseded { .. }) => Error::NO_LEADER,
+            | Unserved::Write(
+                WriteError::NotProposed(_) | WriteError::CatchingUp | WriteError::Superseded { .. },
+            ) => Error::NO_LEADER,
             Unserved::Write(_) => Error::TIMEOUT_LEADER_FAILED,
         }
     }

@@ -1,11 +1,11 @@
 //! Checks that a lease never ends early, and soon after its time, whichever nodes measure that time.
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::Duration;
 
 use fastrand::Rng;
 use raft_etcd::messages::{LeaseGrantRequest, LeaseRevokeRequest, Write, Written};
-use raft_host::driver::oneshot::{Receiver, error::TryRecvError};
 use raft_host::driver::{Applied, WriteError};
 use raft_host::simulation::TURN_INTERVAL;
 use raft_host::{Index, NodeId};
