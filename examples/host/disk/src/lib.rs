@@ -67,8 +67,7 @@ mod markers;
 #[cfg(feature = "simulation")]
 mod memory;
 mod options;
-#[doc(hidden)]
-pub mod platform;
+mod platform;
 mod recovery;
 mod scrub;
 pub mod snapshot;
@@ -103,18 +102,16 @@ pub use identity::Identity;
 pub use inventory::Damage;
 pub use log::batch::WriteBatch;
 pub use log::reader::LogReader;
-pub use log::writer::{LogWriter, Need};
-pub use markers::diverged::Quarantine;
-pub use markers::repair::{Marks, SetAside, Unusable};
+pub use log::writer::LogWriter;
+pub use markers::repair::withdraw_restored;
 #[cfg(feature = "simulation")]
 pub use memory::MemoryDisk;
 pub use options::Options;
 pub use recovery::inspect::Remains;
 pub use recovery::merge::{MergeError, Merged};
-pub use scrub::Verifier;
 pub use snapshot::SnapshotStore;
 
-/// Items for raft-driver alone. They can change in any version, like the hidden members of this crate.
+/// Items for raft-driver and raft-host alone. They can change in any version, like the hidden members of this crate.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address_book::group_list::MAX_BYTES;
@@ -125,8 +122,16 @@ pub mod internal {
     #[cfg(feature = "simulation")]
     pub use crate::fs::system::simulated;
     pub use crate::identity::new_uid;
-    pub use crate::log::writer::Trim;
+    pub use crate::log::writer::{Need, Trim};
     pub use crate::manifest::{Manifest, Membership};
+    pub use crate::markers::diverged::Quarantine;
+    pub use crate::markers::repair::{Marks, SetAside, Unusable};
+    pub use crate::scrub::Verifier;
+
+    /// The calls that differ between operating systems.
+    pub mod platform {
+        pub use crate::platform::*;
+    }
 }
 
 /// An open data directory. It stays locked until all three handles and their clones are dropped.
@@ -142,6 +147,7 @@ pub struct Disk {
 
 impl Disk {
     /// Returns the random identity of the directory.
+    #[doc(hidden)]
     pub fn uid(&self) -> Uid {
         self.reader.uid()
     }
@@ -204,6 +210,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns a [`DiskError`] if one of them is damaged or can't be read.
+    #[doc(hidden)]
     pub fn verify_snapshots(&self) -> Result<(), DiskError> {
         for (group, snapshot) in self.reader.latest_snapshots() {
             let store = self.snapshots.group(group);
@@ -219,6 +226,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns the error of `open` if needed data is damaged, or may be.
+    #[doc(hidden)]
     pub fn open_healing(
         dir: impl AsRef<Path>,
         identity: &Identity,
@@ -248,6 +256,7 @@ impl Disk {
     }
 
     /// Returns whether a directory has the data of a node.
+    #[doc(hidden)]
     pub fn exists(dir: &Path) -> bool {
         dir.join(IDENTITY).exists()
     }

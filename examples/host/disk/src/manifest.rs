@@ -12,15 +12,13 @@ use crate::group::GroupId;
 /// A node's cluster and groups. It is stored apart from the log, so that it survives damage and repairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    #[doc(hidden)]
+    /// The cluster's identity, once the node knows it.
     pub cluster: Option<Uid>,
     /// The groups that count on this node. The cluster's list doesn't have their members.
-    #[doc(hidden)]
     pub groups: BTreeMap<u64, Membership>,
-    #[doc(hidden)]
+    /// Whether the node has ever set its files aside.
     pub is_repaired: bool,
     /// The label of the last restored copy that was set aside.
-    #[doc(hidden)]
     pub restored: Option<String>,
 }
 
@@ -86,7 +84,6 @@ impl Manifest {
     }
 
     /// Encodes the manifest as a line with a checksum, followed by JSON.
-    #[doc(hidden)]
     pub fn encode(&self) -> Vec<u8> {
         // Numbers and strings can always be encoded.
         let json = serde_json::to_vec(self).unwrap_or_default();
@@ -94,7 +91,6 @@ impl Manifest {
     }
 
     /// Returns `None` if the bytes are damaged.
-    #[doc(hidden)]
     pub fn decode(bytes: &[u8]) -> Option<Manifest> {
         let (found, json) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n')? + 1);
         serde_json::from_slice(json).ok().filter(|_| found == checksum(json).as_bytes())

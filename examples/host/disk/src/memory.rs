@@ -7,7 +7,8 @@ use raft_kit::Io;
 use raft_proto::NodeId;
 
 use crate::data_dir::DataDir;
-use crate::{Disk, DiskError, Identity, Marks, Options, Uid};
+use crate::markers::repair::Marks;
+use crate::{Disk, DiskError, Identity, Options, Uid};
 
 /// The files and the random numbers of one node, for a deterministic test. Requires the feature `simulation`.
 ///

@@ -74,7 +74,6 @@ impl Verifier {
     }
 
     /// Returns whether it has a snapshot open that was replaced, and so keeps its space until the next step.
-    #[doc(hidden)]
     pub fn holds_replaced_file(&self) -> bool {
         let Some(Check::Snapshot(group, file, Some(_))) = self.checks.last() else { return false };
         let latest = self.logs.get(*group).and_then(|log| log.view().state.snapshot.clone());

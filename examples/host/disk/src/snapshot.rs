@@ -57,11 +57,13 @@ impl SnapshotStore {
     }
 
     /// Returns the quarantine of the whole data directory.
+    #[doc(hidden)]
     pub fn quarantine(&self) -> Quarantine {
         Quarantine(Arc::clone(&self.data_dir))
     }
 
     /// Returns the marks of the whole data directory.
+    #[doc(hidden)]
     pub fn marks(&self) -> Marks {
         Marks::on(self.data_dir.volume.clone())
     }
@@ -143,6 +145,7 @@ impl SnapshotStore {
 
     /// Counts a failed read as [damage](super::LogReader::damage), unless a later snapshot has replaced the
     /// file.
+    #[doc(hidden)]
     pub fn note_failure(&self, file: &SnapshotDescriptor, error: &SnapshotError) {
         let complete = self.complete.lock();
         let is_needed = complete.get(&self.group).is_some_and(|files| files.contains(file));

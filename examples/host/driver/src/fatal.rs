@@ -28,8 +28,7 @@ pub enum Fatal {
         /// The index of the entry.
         index: Index,
     },
-    /// The node has found damage that it can't heal while it runs. [Request](crate::disk::Marks::damaged) a
-    /// repair, and start it again.
+    /// The node has found damage that it can't heal while it runs. Its next start repairs it.
     Damaged {
         /// The damage.
         reason: String,
@@ -78,8 +77,7 @@ pub enum Fatal {
 }
 
 impl Fatal {
-    /// Returns whether this node's data differs from its cluster's, and needs a
-    /// [quarantine](crate::disk::Quarantine).
+    /// Returns whether this node's data differs from its cluster's, so that it must not start with them again.
     pub fn is_divergence(&self) -> bool {
         matches!(
             self,

@@ -12,12 +12,12 @@
 //!
 //! # The steps
 //!
-//! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::Marks::store) it.
+//! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::internal::Marks::store) it.
 //! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
-//!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].
+//!    [lock](crate::disk::internal::Marks::lock) it and create a [`Repair`].
 //! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits). Ask them for their
 //!    [lists of groups](Repair::on_groups).
-//! 4. After its [`verdict`](Repair::verdict), [set the files aside](crate::disk::Unusable::set_aside).
+//! 4. After its [`verdict`](Repair::verdict), [set the files aside](crate::disk::internal::Unusable::set_aside).
 //!    If a [round](Repair::tick) ends before that, try the start again, because the fault may have passed.
 //! 5. Start the node with new state machines, as the manifest says.
 

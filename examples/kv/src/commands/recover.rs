@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use raft_host::backup::{BackupError, NewCluster, Recovery};
-use raft_host::disk::{Identity, Marks, Remains};
+use raft_host::disk::{Identity, Remains, withdraw_restored};
 use raft_host::{GroupId, Index, NodeId};
 use raft_kv::command::import::far_above;
 use raft_kv::machine::Machine;
@@ -25,7 +25,7 @@ pub(crate) fn withdraw_copy(dir: &Path) -> Result<(), Exit> {
     if !dir.is_dir() {
         return Err(Exit::usage(format!("{} is not a directory", dir.display())));
     }
-    if Marks::of(dir).withdraw_restored().map_err(Exit::failed)? {
+    if withdraw_restored(dir).map_err(Exit::failed)? {
         return print(b"The declaration is withdrawn. Start the node without restored-copy.\n");
     }
     Err(Exit::usage(format!("{} isn't declared a copy, or its repair has moved the files", dir.display())))

@@ -44,7 +44,7 @@ fn a_declaration_holds_until_it_is_withdrawn() {
         |node: &Node| program().args(["withdraw-copy", "--data-dir"]).arg(&node.dir).output().unwrap();
     let node = &mut cluster.nodes[0];
     assert!(!withdraw(node).status.success());
-    raft_host::disk::Marks::of(&node.dir).declare_restored().unwrap();
+    raft_host::disk::internal::Marks::of(&node.dir).declare_restored().unwrap();
     node.start();
     responds(node, "/ready", 503, "waits for its repair");
     node.kill();

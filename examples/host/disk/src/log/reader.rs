@@ -145,16 +145,19 @@ impl LogReader {
     }
 
     /// Like [`groups`](LogReader::groups), and includes those whose log is empty.
+    #[doc(hidden)]
     pub fn open_groups(&self) -> Vec<GroupId> {
         self.logs.all().into_iter().map(|(group, _)| group).collect()
     }
 
     /// Returns whether this group has neither members nor a term.
+    #[doc(hidden)]
     pub fn is_blank(&self) -> bool {
         self.log.view().state == State::default()
     }
 
     /// Returns whether this node is an initial voter of the group. One that joined or restored it isn't.
+    #[doc(hidden)]
     pub fn is_bootstrapped(&self) -> bool {
         !self.log.view().state.bootstrap.voters.is_empty()
     }
@@ -166,6 +169,7 @@ impl LogReader {
     }
 
     /// Returns whether the data directory was deleted since it was opened, or another has taken its place.
+    #[doc(hidden)]
     pub fn is_displaced(&self) -> bool {
         matches!(self.logs.data_dir.check_exists(), Err(crate::error::DiskError::Deleted { .. }))
     }
@@ -183,6 +187,7 @@ impl LogReader {
 
     /// Returns the files of the whole directory that are known to be damaged, and aren't
     /// [healed](crate::LogWriter::heal) yet.
+    #[doc(hidden)]
     pub fn damage(&self) -> Vec<Damage> {
         self.logs.data_dir.inventory.damage()
     }

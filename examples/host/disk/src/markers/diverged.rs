@@ -26,7 +26,6 @@ impl Quarantine {
     }
 
     /// Checks that the directory has no mark.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), DiskError> {
         let volume = &self.0.volume;
         match if volume.is_real() { self.0.path(DIVERGED).try_exists() } else { Ok(volume.has(DIVERGED)) } {

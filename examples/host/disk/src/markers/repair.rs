@@ -93,19 +93,6 @@ impl Marks {
         self.0.has(RESTORED)
     }
 
-    /// Withdraws a mistaken declaration from the directory of a stopped node. Returns false if it has none,
-    /// or if its repair has begun to move the files. **A real copy can lose acknowledged writes afterwards.**
-    ///
-    /// # Errors
-    /// Returns a [`DiskError`] if the directory is in use, or if the mark can't be removed.
-    pub fn withdraw_restored(&self) -> Result<bool, DiskError> {
-        if !self.is_restored() {
-            return Ok(false);
-        }
-        let locked = Unusable(Arc::new(DataDir::lock(&self.0)?));
-        if locked.is_interrupted() { Ok(false) } else { self.remove(RESTORED).map(|()| true) }
-    }
-
     /// Notes that the node's cluster replaces an earlier one on purpose, whose members must not stop it.
     ///
     /// # Errors
@@ -119,7 +106,7 @@ impl Marks {
         self.0.has(ESTABLISHED)
     }
 
-    #[doc(hidden)]
+    /// Notes that the directory begins a new cluster, so that its first start is checked.
     pub fn declare_unstarted(&self) -> Result<(), DiskError> {
         self.write(UNSTARTED, &[])
     }
@@ -154,7 +141,7 @@ impl Marks {
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
-    #[doc(hidden)]
+    /// Measures the volumes of the directory, and of these files of a machine on disk.
     pub fn space(&self, machine_files: &[PathBuf]) -> Vec<Space> {
         if self.0.is_real() { Space::measure(self.0.dir(), machine_files) } else { Vec::new() }
     }
@@ -194,6 +181,21 @@ impl Marks {
 /// A data directory that awaits its repair. It is locked until this is dropped.
 #[derive(Debug)]
 pub struct Unusable(Arc<DataDir>);
+
+/// Withdraws the mistaken declaration that the directory of a stopped node is a restored copy. Returns false if
+/// it has none, or if its repair has begun to move the files. **A real copy can lose acknowledged writes
+/// afterwards.**
+///
+/// # Errors
+/// Returns a [`DiskError`] if the directory is in use, or if the mark can't be removed.
+pub fn withdraw_restored(dir: &Path) -> Result<bool, DiskError> {
+    let marks = Marks::of(dir);
+    if !marks.is_restored() {
+        return Ok(false);
+    }
+    let locked = Unusable(Arc::new(DataDir::lock(&marks.0)?));
+    if locked.is_interrupted() { Ok(false) } else { marks.remove(RESTORED).map(|()| true) }
+}
 
 impl Unusable {
     /// Returns the identity of the directory, if it is readable. Returns `None` for a declared copy, because
@@ -316,7 +318,7 @@ mod tests {
             }
             assert!(open(&dir).unwrap_err().is_damage());
             Marks::of(&dir).declare_restored().unwrap();
-            assert!(!Marks::of(&dir).withdraw_restored().unwrap());
+            assert!(!withdraw_restored(&dir).unwrap());
             let unusable = Marks::of(&dir).lock().unwrap();
             assert!(unusable.is_interrupted());
             let aside = unusable.set_aside(&Manifest::default(), &[machine]).unwrap();

@@ -64,7 +64,7 @@ fn a_running_node_refuses_a_bootstrap() {
 fn a_repaired_directory_refuses_a_bootstrap() {
     let dir = bootstrapped();
     let manifest = Manifest { cluster: Some(Uid(7)), ..Manifest::default() };
-    Marks::of(dir.path()).lock().unwrap().set_aside(&manifest, &[]).unwrap();
+    crate::internal::Marks::of(dir.path()).lock().unwrap().set_aside(&manifest, &[]).unwrap();
     assert!(matches!(bootstrap(dir.path()), Err(DiskError::AlreadyBootstrapped { .. })));
     assert_eq!(stored_members(&dir), ConfState::default());
 }

@@ -16,7 +16,7 @@ use crate::machine::{Command, WriteSnapshot};
 use crate::naive;
 use crate::request::write::WriteError;
 
-/// A snapshot to write to a file, before [`Driver::snapshot_made`](crate::driver::Driver::snapshot_made).
+/// A snapshot to write to a file.
 pub struct SnapshotJob {
     /// The position and the configuration.
     pub metadata: SnapshotMetadata,

@@ -10,8 +10,8 @@ use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payloa
 use super::error::BackupError;
 use super::progress::{ByteCounter, Metered};
 use crate::applier::SnapshotJob;
-use crate::disk::internal::{Manifest, directory};
-use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Marks, Options, WriteBatch, platform};
+use crate::disk::internal::{Manifest, Marks, directory, platform};
+use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Options, WriteBatch};
 
 /// A directory that is deleted when this is dropped.
 struct Temporary(PathBuf);

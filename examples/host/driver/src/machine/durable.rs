@@ -127,7 +127,7 @@ pub trait DurableMachine: Send + 'static {
     }
 
     /// Returns whether an error from opening the machine or from [`apply`](DurableMachine::apply) means that
-    /// its files are damaged, so that a [repair](crate::repair) should replace them. Default: false.
+    /// its files are damaged, so that a [repair](crate::node#repair) should replace them. Default: false.
     fn is_damage(error: &io::Error) -> bool {
         let _ = error;
         false

@@ -13,7 +13,7 @@ const MAGIC: &[u8; 7] = b"\xff\x00once\xc1";
 /// The size of a stamped envelope, in bytes.
 const MAX_LEN: usize = 36;
 
-/// Identifies a write, so that it takes effect once: see `Host::write_once` and [`wrap`](RequestId::wrap).
+/// Identifies a write, so that it takes effect once: see `Host::write_once` and `Request::write_once`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
     /// A number that no other client uses, for example a random one.

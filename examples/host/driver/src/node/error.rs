@@ -33,7 +33,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Returns whether the data directory is damaged, so that a [repair](crate::repair) would replace its files.
+    /// Returns whether the data directory is damaged, so that a [repair](crate::node#repair) would replace its files.
     pub fn is_damage(&self) -> bool {
         matches!(self, StartError::Disk(error) if error.is_damage())
     }

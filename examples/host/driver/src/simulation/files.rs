@@ -6,8 +6,8 @@ use std::{fs, io};
 use fastrand::Rng;
 use raft_sim::random::AnyIndex;
 
-use crate::disk::internal::simulated;
-use crate::disk::{Disk, Marks, platform};
+use crate::disk::Disk;
+use crate::disk::internal::{Marks, platform, simulated};
 
 /// The data directory and the machines' directories of a node. They outlive its crashes.
 pub(super) struct Files(pub(super) PathBuf);

@@ -5,7 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
 
-use raft_driver::disk::{DiskError, platform};
+use raft_driver::disk::DiskError;
+use raft_driver::disk::internal::platform;
 use raft_driver::internal::Untyped;
 use raft_driver::{Fatal, Machine};
 use tokio::task::spawn_blocking;

@@ -43,7 +43,7 @@ async fn fill<M: Kind>(site: &Site) -> [Host<M>; 2] {
 /// Checks the counts and a repeated write, also after a restart and on a node that joins.
 async fn check<M: Kind>(site: &Site, counts: [u64; 2]) {
     stop(start::<M>(site).await).await;
-    assert!(!raft_host::disk::Marks::of(&site.data_dir(1)).is_unstarted());
+    assert!(!raft_host::disk::internal::Marks::of(&site.data_dir(1)).is_unstarted());
     let hosts = start::<M>(site).await;
     for (host, count) in hosts.iter().zip(counts) {
         assert_eq!(host.write_once(REQUEST, "+1").await.unwrap(), 1);

@@ -48,7 +48,8 @@ async fn forgotten_voters_are_bootstrapped_later_but_one_with_a_lost_disk_is_not
     for node in &nodes {
         soon(node.ready()).await.unwrap();
     }
-    let has_identity = async || raft_host::disk::Marks::of(&site.data_dir(1)).manifest().cluster().is_some();
+    let has_identity =
+        async || raft_host::disk::internal::Marks::of(&site.data_dir(1)).manifest().cluster().is_some();
     until("the cluster's identity", has_identity).await;
     nodes[2].stop().await.unwrap();
     fs::remove_dir_all(site.data_dir(3)).unwrap();

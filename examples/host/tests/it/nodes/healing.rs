@@ -1,6 +1,6 @@
 //! Damage that a running node finds.
 
-use raft_host::disk::platform::FileExt;
+use raft_host::disk::internal::platform::FileExt;
 use raft_host::disk::{self, Remains};
 use raft_host::health::ProblemKind;
 
@@ -103,7 +103,7 @@ async fn nodes_that_are_damaged_in_different_places_are_merged() {
         raft_host::backup::Recovery::merge(remains.collect()).unwrap()
     };
     assert!(merge(&[1, 2]).is_unnecessary() && !merge(&[1, 1]).is_unnecessary());
-    disk::Marks::of(&site.data_dir(2)).declare_restored().unwrap();
+    disk::internal::Marks::of(&site.data_dir(2)).declare_restored().unwrap();
     assert!(!merge(&[1, 2]).is_unnecessary() && !merge(&[1, 2]).is_complete());
     (1..=3).for_each(|number| rot(&site, number, number));
     for (numbers, count, is_complete) in [(&[3][..], 3, false), (&[1, 2, 3], 9, true)] {

@@ -1,7 +1,7 @@
 //! Nodes that can't use their files.
 
 use raft_host::backup::NewCluster;
-use raft_host::disk::Marks;
+use raft_host::disk::internal::Marks;
 use raft_host::{ReadError, ReadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

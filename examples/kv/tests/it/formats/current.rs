@@ -79,7 +79,7 @@ fn the_labels_of_repairs_can_be_read() {
     let repaired: Vec<_> = kept().iter().map(|dir| dir.join("repaired")).filter(|dir| dir.is_dir()).collect();
     assert!(!repaired.is_empty());
     for dir in repaired {
-        let manifest = raft_host::disk::Marks::of(&dir).manifest();
+        let manifest = raft_host::disk::internal::Marks::of(&dir).manifest();
         assert_eq!((manifest.restored(), manifest.is_repaired()), (Some("monday"), true));
     }
 }
@@ -89,7 +89,7 @@ async fn marker_files_keep_their_meaning() {
     let marked: Vec<_> = kept().into_iter().filter(|dir| dir.join("markers").is_dir()).collect();
     assert!(!marked.is_empty());
     for kept in marked {
-        let marks = raft_host::disk::Marks::of(&kept.join("markers"));
+        let marks = raft_host::disk::internal::Marks::of(&kept.join("markers"));
         assert!(marks.is_established());
         assert!(marks.damage().unwrap().contains("another data directory"));
 

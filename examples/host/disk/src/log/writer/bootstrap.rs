@@ -9,6 +9,7 @@ use crate::log::batch::WriteBatch;
 use crate::manifest::Manifest;
 
 #[doc(hidden)]
+#[doc(hidden)]
 impl LogWriter {
     /// Checks that the directory has no members or entries, and had none before a repair. It may have a vote,
     /// because an empty node votes for one that was bootstrapped earlier.

@@ -7,6 +7,7 @@ use crate::group::GroupId;
 /// The maximum number of log files from which a deletion copies entries, because writes wait meanwhile.
 const MAX_COPIED_FILES: usize = 4;
 
+#[doc(hidden)]
 impl LogWriter {
     /// Deletes the logs and the snapshots of these groups in one commit, and frees log files that are now
     /// mostly obsolete. Ignores the first group. **The groups must never run again**, because they lose their

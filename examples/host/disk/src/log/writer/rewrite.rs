@@ -21,22 +21,15 @@ use crate::snapshot::SnapshotDescriptor;
 /// A group's data that only a new snapshot can replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Need {
-    #[doc(hidden)]
+    /// The group that must take the snapshot.
     pub group: GroupId,
     /// The index of the unreadable entry or snapshot.
-    #[doc(hidden)]
     pub index: Index,
-    #[doc(hidden)]
+    /// Whether a snapshot is unreadable, and not an entry.
     pub is_snapshot: bool,
 }
 
-impl Need {
-    /// Returns the group that must take the snapshot.
-    pub fn group(&self) -> GroupId {
-        self.group
-    }
-}
-
+#[doc(hidden)]
 impl LogWriter {
     /// Returns a verifier for this directory. From now on, a write that comes across a damaged entry succeeds
     /// and leaves it to [`heal`](LogWriter::heal).

@@ -15,8 +15,8 @@ use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 
 use crate::applier::StoredSnapshot;
-use crate::disk::internal::Trim;
-use crate::disk::{DiskError, GroupId, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
+use crate::disk::internal::{Need, Trim};
+use crate::disk::{DiskError, GroupId, LogWriter, SnapshotStore, WriteBatch, WriteRefusal};
 use crate::driver::DiskWrite;
 use crate::fatal::Fatal;
 use crate::machine::Stopwatch;
