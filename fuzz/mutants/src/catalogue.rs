@@ -49,7 +49,7 @@ pub enum Package {
 
 impl Package {
     /// Returns the crate that a patch of this file is meant for.
-    fn of(file: &Path) -> Package {
+    pub(crate) fn of(file: &Path) -> Package {
         if file.starts_with("examples/host") {
             Package::Host
         } else if file.starts_with("examples/kv/store") {

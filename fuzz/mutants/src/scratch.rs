@@ -79,7 +79,7 @@ impl Scratch {
                 held.insert(mutant.name.clone(), number);
             }
         }
-        self.switched = switched.files(&self.origin).map_err(|error| format!("raft-core: {error}"))?;
+        self.switched = switched.files(&self.origin).map_err(|error| format!("a library: {error}"))?;
         self.held = held;
         self.restore()?;
         Ok(self)
@@ -139,10 +139,9 @@ impl Scratch {
             self.current().mutant = Some(*number);
             return Ok(());
         }
-        // Other crates can use the core as it is, so it needn't be compiled again.
-        if mutant.package == Package::Core {
-            self.switched.keys().try_for_each(|file| self.write_original(file))?;
-        }
+        // The other packages stay as they are, so they needn't be compiled again.
+        let mut own = self.switched.keys().filter(|file| Package::of(file) == mutant.package);
+        own.try_for_each(|file| self.write_original(file))?;
         changes(&self.tree, mutant)?
             .iter()
             .try_for_each(|(file, _, after)| self.write(file, after.as_bytes()))

@@ -4,14 +4,11 @@
 //! mutant, and chooses among them when it is called. The name of the directory through which a program was
 //! started is the number of the mutant. Without such a name, the original bodies are used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Only in this crate, functions can choose among bodies.
-const CRATE: &str = "raft-core/src";
-
-/// The part of the crate that tells the functions which body to use.
+/// The part of each crate that tells the functions which body to use.
 const CHOICE: &str = "
 mod mutant {
     extern crate std;
@@ -42,7 +39,7 @@ impl Switched {
     /// it changes more than bodies: then it isn't added.
     pub(crate) fn add(&mut self, number: usize, files: &[(PathBuf, String, String)]) -> bool {
         let is_alike = |(file, before, after): &(PathBuf, String, String)| {
-            file.starts_with(CRATE) && Outline::of(before).between == Outline::of(after).between
+            library_of(file).is_some() && Outline::of(before).between == Outline::of(after).between
         };
         if !files.iter().all(is_alike) {
             return false;
@@ -60,12 +57,11 @@ impl Switched {
         true
     }
 
-    /// Returns each file with all bodies. `root` has the file of the crate that no mutant changes.
+    /// Returns each file with all bodies. `root` has the files that no mutant changes.
     pub(crate) fn files(&self, root: &Path) -> std::io::Result<BTreeMap<PathBuf, String>> {
         let mut files: BTreeMap<PathBuf, String> =
             self.0.iter().map(|(file, content)| (file.clone(), content.text())).collect();
-        let library = Path::new(CRATE).join("lib.rs");
-        if !files.is_empty() {
+        for library in BTreeSet::from_iter(self.0.keys().filter_map(|file| library_of(file))) {
             if !files.contains_key(&library) {
                 files.insert(library.clone(), std::fs::read_to_string(root.join(&library))?);
             }
@@ -73,6 +69,11 @@ impl Switched {
         }
         Ok(files)
     }
+}
+
+/// Returns the root module of the library to which a file belongs.
+fn library_of(file: &Path) -> Option<PathBuf> {
+    file.ancestors().find(|dir| dir.ends_with("src")).map(|dir| dir.join("lib.rs"))
 }
 
 impl File {
