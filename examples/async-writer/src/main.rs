@@ -3,8 +3,9 @@
 //! them.
 //!
 //! ```text
-//! cargo run -p raft-example-async-writer            use a temporary directory
-//! cargo run -p raft-example-async-writer DIR        use DIR; a second run continues where the first ended
+//! cargo run -p raft-example-async-writer                  use a new cluster in a temporary directory
+//! cargo run -p raft-example-async-writer bootstrap DIR    create a cluster in DIR, once
+//! cargo run -p raft-example-async-writer start DIR        run it; each run continues the last one
 //! ```
 //!
 //! If you delete the file of one node between two runs, that node catches up from the others.
@@ -50,15 +51,22 @@ const WINDOW: usize = 64;
 const TICK: Duration = Duration::from_millis(10);
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let given = std::env::args_os().nth(1).map(PathBuf::from);
-    let temporary = std::env::temp_dir().join(format!("raft-async-writer-{}", std::process::id()));
-    let directory = given.as_ref().unwrap_or(&temporary);
-    let outcome = run(directory, COMMANDS)?;
-    for (id, applied, syncs) in &outcome {
-        println!("node {id} applied {applied} commands; {syncs}", applied = applied.len());
+    match &std::env::args_os().skip(1).collect::<Vec<_>>()[..] {
+        [verb, directory] if verb == "bootstrap" => bootstrap(directory.as_ref()),
+        [verb, directory] if verb == "start" => run_and_print(directory.as_ref()),
+        [] => {
+            let temporary = std::env::temp_dir().join(format!("raft-async-writer-{}", std::process::id()));
+            bootstrap(&temporary)?;
+            run_and_print(&temporary)?;
+            Ok(std::fs::remove_dir_all(&temporary)?)
+        }
+        _ => Err("usage: raft-example-async-writer [bootstrap|start DIRECTORY]".into()),
     }
-    if given.is_none() {
-        std::fs::remove_dir_all(&temporary)?;
+}
+
+fn run_and_print(directory: &Path) -> Result<(), Box<dyn Error>> {
+    for (id, applied, syncs) in run(directory, COMMANDS)? {
+        println!("node {id} applied {applied} commands; {syncs}", applied = applied.len());
     }
     Ok(())
 }
@@ -117,32 +125,42 @@ fn run(directory: &Path, commands: u32) -> Result<Vec<Outcome>, Box<dyn Error>> 
 /// A node's id, its file, and the contents of that file.
 type Disk = (NodeId, LogFile<PathBuf>, MemoryStorage);
 
-/// Opens the files of all nodes, and bootstraps the cluster if all are new. Otherwise a node with a new file
-/// has lost its disk, and joins without members.
-///
-/// A node in a process of its own can't see the other disks. It must bootstrap only on an explicit command.
-fn open_disks(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
-    std::fs::create_dir_all(directory)?;
-    let voters = ConfState::of_voters((1..=3).filter_map(NodeId::new));
-    let mut disks = Vec::new();
-    for id in &voters.voters {
+fn voters() -> ConfState {
+    ConfState::of_voters((1..=3).filter_map(NodeId::new))
+}
+
+/// Opens or creates the files of all nodes.
+fn open_files(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
+    let open = |id| {
         // A log without a record of its members belongs to an initial voter.
-        let mut storage = MemoryStorage::with_conf_state(voters.clone());
+        let mut storage = MemoryStorage::with_conf_state(voters());
         let file = LogFile::open(directory.to_owned(), format!("node-{id}.log"), &mut storage)
             .map_err(|error| format!("{}: {error}", directory.display()))?;
-        disks.push((*id, file, storage));
-    }
-    let members = match disks.iter().filter(|(_, file, _)| file.is_new).count() {
-        3 => voters,
-        2 => {
-            return Err(
-                "two of the three logs are lost, so no leader can be elected: use a new directory".into()
-            );
-        }
-        _ => ConfState::default(),
+        Ok((id, file, storage))
     };
+    voters().voters.into_iter().map(open).collect()
+}
+
+/// Creates the files of a new cluster. A start never does that, because a lost file looks like a new one.
+fn bootstrap(directory: &Path) -> Result<(), Box<dyn Error>> {
+    std::fs::create_dir_all(directory)?;
+    let mut disks = open_files(directory)?;
+    if disks.iter().any(|(_, file, _)| !file.is_new) {
+        return Err(format!("{} has a cluster already: just start it", directory.display()).into());
+    }
+    Ok(disks.iter_mut().try_for_each(|(_, file, storage)| file.initialize(voters(), storage))?)
+}
+
+/// Opens the files for a start. A node with a new file has lost its disk, and joins without members.
+fn open_disks(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
+    let mut disks = open_files(directory)?;
+    if disks.iter().filter(|(_, file, _)| file.is_new).count() > 1 {
+        return Err(
+            "most of the logs are missing, so no leader can be elected: bootstrap a new directory".into()
+        );
+    }
     for (_, file, storage) in disks.iter_mut().filter(|(_, file, _)| file.is_new) {
-        file.initialize(members.clone(), storage)?;
+        file.initialize(ConfState::default(), storage)?;
     }
     Ok(disks)
 }

@@ -35,7 +35,10 @@ fn job(number: u64, index: u64) -> Ready {
 #[test]
 fn a_restarted_cluster_continues_from_its_files() {
     let directory = tempfile::tempdir().unwrap();
+    assert!(run(directory.path(), 200).unwrap_err().to_string().contains("bootstrap a new directory"));
+    bootstrap(directory.path()).unwrap();
     for run_number in 1..=2 {
+        assert!(bootstrap(directory.path()).unwrap_err().to_string().contains("just start it"));
         let outcome = run(directory.path(), 200).unwrap();
         assert_eq!(outcome.len(), 3);
         let (_, first, _) = &outcome[0];
@@ -60,6 +63,7 @@ fn a_restarted_cluster_continues_from_its_files() {
 fn a_damaged_file_is_refused_and_its_node_rejoins_without_bootstrapping() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("node-2.log");
+    bootstrap(directory.path()).unwrap();
     run(directory.path(), 20).unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[50] ^= 1;

@@ -1,9 +1,18 @@
-//! A counter that three processes replicate. Start each in a terminal of its own:
+//! A counter that three processes replicate. Create the cluster once:
 //!
 //! ```text
-//! cargo run -p raft-example-counter -- 1 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
-//! cargo run -p raft-example-counter -- 2 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
-//! cargo run -p raft-example-counter -- 3 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! for id in 1 2 3; do
+//!   cargo run -p raft-example-counter -- bootstrap $id \
+//!     counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! done
+//! ```
+//!
+//! Then start each node in a terminal of its own:
+//!
+//! ```text
+//! cargo run -p raft-example-counter -- start 1 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! cargo run -p raft-example-counter -- start 2 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! cargo run -p raft-example-counter -- start 3 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
 //! ```
 //!
 //! Type `+1` or `get`. Kill any process with `kill -9`, continue on the other two, and start it again.
@@ -16,7 +25,7 @@ mod network;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread;
@@ -24,9 +33,11 @@ use std::time::{Duration, Instant};
 
 use raft_core::{ConfChangeV2, Message, NodeId};
 use raft_example_counter::counter::{introduction, session};
-use raft_example_counter::server::{Network, Reply, Server, Settings};
+use raft_example_counter::server::{Network, Reply, Server, Settings, bootstrap};
 
 use network::Peers;
+
+const USAGE: &str = "usage: raft-example-counter bootstrap|start ID DIRECTORY ADDRESS...";
 
 const TICK: Duration = Duration::from_millis(50);
 
@@ -60,32 +71,36 @@ impl Network for &Peers {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [id, directory, addresses @ ..] = arguments.as_slice() else {
-        return Err("usage: raft-example-counter ID DIRECTORY ADDRESS...".into());
-    };
+    let [verb, id, directory, addresses @ ..] = arguments.as_slice() else { return Err(USAGE.into()) };
+    if verb != "bootstrap" && verb != "start" {
+        return Err(USAGE.into());
+    }
     let id: NodeId = id.parse()?;
     let addresses: Vec<SocketAddr> =
         addresses.iter().map(|address| address.parse()).collect::<Result<_, _>>()?;
     let mut nodes: BTreeMap<NodeId, SocketAddr> = (1..).filter_map(NodeId::new).zip(addresses).collect();
-    let seed = RandomState::new().build_hasher().finish();
-    let settings = Settings { id, seed, voters: nodes.keys().copied().collect(), log_length: 100 };
+    let voters = nodes.keys().copied().collect();
+    let own = nodes.remove(&id).ok_or("there is no address for this id")?;
+    // Only one process can have the address, so no other one uses the node's file.
+    let listener = TcpListener::bind(own).map_err(|error| format!("can't listen on {own}: {error}"))?;
+    std::fs::create_dir_all(directory)?;
+    if verb == "bootstrap" {
+        return bootstrap(id, voters, PathBuf::from(directory));
+    }
 
     let (sender, inputs) = mpsc::sync_channel(QUEUE);
-    let own = nodes.remove(&id).ok_or("there is no address for this id")?;
-    let is_new = network::IsNew::default();
-    network::listen(own, &sender, is_new.clone())?;
+    network::listen(listener, sender.clone());
     let peers = Peers::new((id, own), sender.clone());
     thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
             let _ = sender.send(Input::Line(line));
         }
     });
-    std::fs::create_dir_all(directory)?;
-    let mut server = Server::start(settings, PathBuf::from(directory), &peers, || {
-        eprintln!("this node has no data: asking the others whether the cluster is new");
-        *is_new.lock().unwrap() = Some(true);
-        network::is_new_cluster(&nodes)
-    })?;
+    let settings = Settings { id, seed: RandomState::new().build_hasher().finish(), voters, log_length: 100 };
+    let mut server = Server::start(settings, PathBuf::from(directory), &peers)?;
+    if server.node.membership().is_empty() {
+        eprintln!("this node has no members, so it waits for a leader; a new cluster needs `bootstrap`");
+    }
 
     let mut next_tick = Instant::now() + TICK;
     loop {
@@ -107,7 +122,6 @@ fn main() -> Result<(), Box<dyn Error>> {
             server.tick();
             next_tick = Instant::now() + TICK;
         }
-        *is_new.lock().unwrap() = Some(server.is_new());
         server.work()?;
     }
 }

@@ -1,8 +1,7 @@
 //! Messages over TCP: one connection to each peer, and the length before each message.
 //!
 //! A connection begins with the sender's id and address, because a node that has lost its disk must answer a
-//! leader that may have joined later. The length zero instead asks whether the receiver takes the cluster for
-//! new, and one byte replies.
+//! leader that may have joined later.
 //!
 //! Messages may be lost, so no thread ever waits for a peer that is slow or down. A real server must also
 //! authenticate its peers.
@@ -13,7 +12,6 @@ use std::error::Error;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -22,34 +20,11 @@ use raft_core::proto::wire;
 use raft_core::{Message, NodeId};
 use raft_example_counter::counter::introduction;
 
-use crate::{Input, QUEUE, TICK};
+use crate::{Input, QUEUE};
 
-/// The longest time to wait for a peer's reply.
+/// The longest time that a write may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Whether this node knows nothing that a running cluster has done. `None` until it has read its file.
-pub(crate) type IsNew = Arc<Mutex<Option<bool>>>;
-
-/// Returns true once all peers take the cluster for new, and false once any of them doesn't. The same command
-/// line starts a new node and one that has lost its disk, so only the peers can tell the two apart.
-pub(crate) fn is_new_cluster(peers: &BTreeMap<NodeId, SocketAddr>) -> bool {
-    loop {
-        let replies: Vec<_> = peers.values().map(|address| ask(address).ok()).collect();
-        if replies.contains(&Some(false)) || !replies.contains(&None) {
-            return !replies.contains(&Some(false));
-        }
-        thread::sleep(TICK);
-    }
-}
-
-fn ask(address: &SocketAddr) -> io::Result<bool> {
-    let (mut stream, mut reply) = (TcpStream::connect_timeout(address, TIMEOUT)?, [0]);
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(&[0; 4])?;
-    stream.read_exact(&mut reply)?;
-    Ok(reply == [1])
-}
 
 /// The queues to the peers, each with a thread.
 pub(crate) struct Peers {
@@ -86,25 +61,19 @@ impl Peers {
 }
 
 /// Starts to receive messages.
-pub(crate) fn listen(own: SocketAddr, inputs: &SyncSender<Input>, is_new: IsNew) -> io::Result<()> {
-    let (listener, inputs) = (TcpListener::bind(own)?, inputs.clone());
+pub(crate) fn listen(listener: TcpListener, inputs: SyncSender<Input>) {
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let (inputs, is_new) = (inputs.clone(), is_new.clone());
-            thread::spawn(move || receive(stream, &inputs, &is_new).map_err(|error| error.to_string()));
+            let inputs = inputs.clone();
+            thread::spawn(move || receive(stream, &inputs).map_err(|error| error.to_string()));
         }
     });
-    Ok(())
 }
 
-fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>, is_new: &IsNew) -> Result<(), Box<dyn Error>> {
+fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>) -> Result<(), Box<dyn Error>> {
     loop {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
-        if length == [0; 4] {
-            let reply = is_new.lock().unwrap().map(u8::from);
-            return Ok(stream.write_all(reply.as_slice())?);
-        }
         let mut bytes = Vec::new();
         Read::by_ref(&mut stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut bytes)?;
         inputs.send(match introduction(&bytes) {
@@ -160,7 +129,7 @@ fn a_broken_connection_is_reported() {
     // Only a later write notices the end.
     let report = (0..1_000).find_map(|_| {
         peers.enqueue(message.clone());
-        inputs.recv_timeout(TICK).ok()
+        inputs.recv_timeout(crate::TICK).ok()
     });
     assert!(matches!(report, Some(Input::Unreachable(peer)) if peer == to));
 }

@@ -42,7 +42,7 @@ pub struct Settings {
     pub id: NodeId,
     /// A new random number at each start.
     pub seed: u64,
-    /// The voters of a new cluster.
+    /// The initial voters, for a file that has data but no record of its members.
     pub voters: Vec<NodeId>,
     /// The number of log entries after which the node takes a snapshot.
     pub log_length: u64,
@@ -68,19 +68,32 @@ pub struct Server<F: Files, N> {
     failed_reads: Vec<u64>,
 }
 
+/// Stores the voters of a new cluster in the file of one of them, while its node isn't running. Only the
+/// operator's command may call this, because an empty directory may also be a lost disk.
+///
+/// # Errors
+/// Returns an error if the file has members or entries, or if the disk fails.
+pub fn bootstrap(id: NodeId, voters: Vec<NodeId>, files: impl Files) -> Result<(), Box<dyn Error>> {
+    let mut stored = MemoryStorage::joining();
+    let mut log = LogFile::open(files, format!("{id}.log"), &mut stored)?;
+    if !stored.initial_state()?.conf_state.voters.is_empty() || !stored.last_index()?.is_zero() {
+        return Err(format!("{id}.log belongs to a cluster already: just start this node").into());
+    }
+    Ok(log.write_members(&ConfState::of_voters(voters))?)
+}
+
 impl<F: Files, N: Network> Server<F, N> {
-    /// Starts from the node's file. Calls `is_new_cluster` if that is empty, because the disk may be lost.
+    /// Starts from the node's file. Without a [`bootstrap`], a node with an empty file waits for a leader.
     pub fn start(
         Settings { id, seed, voters, log_length }: Settings,
         files: F,
         network: N,
-        is_new_cluster: impl FnOnce() -> bool,
     ) -> Result<Self, Box<dyn Error>> {
         // The members in the file replace these.
-        let mut storage = MemoryStorage::new_cluster(voters.clone());
+        let mut storage = MemoryStorage::new_cluster(voters);
         let mut log = LogFile::open(files, format!("{id}.log"), &mut storage)?;
         if log.is_empty()? {
-            let members = if is_new_cluster() { ConfState::of_voters(voters) } else { ConfState::default() };
+            let members = ConfState::default();
             log.write_members(&members)?;
             storage.set_conf_state(members);
         }
@@ -103,11 +116,6 @@ impl<F: Files, N: Network> Server<F, N> {
             failed_writes,
             failed_reads,
         })
-    }
-
-    /// Returns whether this node has bootstrapped a cluster, and knows of no entry in it.
-    pub fn is_new(&self) -> bool {
-        !self.node.membership().is_empty() && self.node.inspect().last_index().is_zero()
     }
 
     /// Counts a tick.

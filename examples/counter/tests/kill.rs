@@ -26,12 +26,29 @@ struct Node {
     answers: Receiver<String>,
 }
 
+fn command(verb: &str, id: usize, directory: &Path, addresses: &[String]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-counter"));
+    command.args([verb, &id.to_string()]).arg(directory).args(addresses);
+    command
+}
+
+/// Creates the files of a new cluster.
+fn bootstrap(directory: &Path, addresses: &[String]) {
+    for id in 1..=addresses.len() {
+        assert!(command("bootstrap", id, directory, addresses).status().unwrap().success());
+    }
+}
+
+/// Runs a command that must fail, and returns its message.
+fn refusal(mut command: Command) -> String {
+    let output = command.output().unwrap();
+    assert!(!output.status.success());
+    String::from_utf8(output.stderr).unwrap()
+}
+
 impl Node {
     fn start(id: usize, directory: &Path, addresses: &[String]) -> Node {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_raft-example-counter"))
-            .arg(id.to_string())
-            .arg(directory)
-            .args(addresses)
+        let mut process = command("start", id, directory, addresses)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(captured::output())
@@ -77,6 +94,7 @@ fn count(nodes: &mut [Option<Node>], from: u64, to: u64) -> usize {
 fn the_count_survives_a_killed_leader() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: Vec<String> = addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
+    bootstrap(directory.path(), &addresses);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
 
@@ -100,6 +118,7 @@ fn the_count_survives_a_killed_leader() {
 fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: Vec<String> = addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
+    bootstrap(directory.path(), &addresses);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
     count(&mut nodes, 0, 5);
@@ -123,6 +142,7 @@ fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
 fn a_node_that_lost_its_file_finds_a_leader_that_joined_later() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: Vec<String> = addresses::free(4).into_iter().map(|(_, addr)| addr).collect();
+    bootstrap(directory.path(), &addresses[..3]);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses[..id.max(3)]));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
     let all_have = |nodes: &mut [Option<Node>], total: u64| {
@@ -145,6 +165,27 @@ fn a_node_that_lost_its_file_finds_a_leader_that_joined_later() {
     std::fs::remove_file(directory.path().join("1.log")).unwrap();
     nodes[0] = start(1);
     all_have(&mut nodes, total);
+}
+
+#[test]
+fn only_a_bootstrap_creates_a_cluster_and_only_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, addresses) = (directory.path(), [addresses::free(1).remove(0).1]);
+    assert!(refusal(command("1", 1, path, &addresses)).contains("usage"));
+
+    let mut early = Node::start(1, path, &addresses);
+    assert_eq!(early.ask("help"), "type +1 or get");
+    assert!(refusal(command("bootstrap", 1, path, &addresses)).contains("can't listen"));
+    drop(early);
+
+    // This would be refused if the start had created a cluster.
+    bootstrap(path, &addresses);
+    for count in ["1", "2"] {
+        let before = std::fs::read(path.join("1.log")).unwrap();
+        assert!(refusal(command("bootstrap", 1, path, &addresses)).contains("just start this node"));
+        assert_eq!(std::fs::read(path.join("1.log")).unwrap(), before);
+        assert_eq!(Node::start(1, path, &addresses).ask("+1"), count);
+    }
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! The event loop.
 
-use raft_core::{
-    Bytes, ConfState, Config, Entries, Message, Pending, RawNode, ReadMode, Storage, StorageError,
-};
+use raft_core::{Bytes, Config, Entries, Message, Pending, RawNode, ReadMode, Storage, StorageError};
 
 use crate::database::{Database, Result};
 use crate::machine::{self, COUNT, Rows};
@@ -40,10 +38,10 @@ pub struct Server<D: Database, N> {
 }
 
 impl<D: Database, N: Network> Server<D, N> {
-    /// Starts from the database. `members` must be empty unless the node bootstraps a new cluster. Compaction
-    /// leaves `keep` applied entries in the log.
-    pub fn start(config: Config, members: ConfState, keep: u64, database: D, network: N) -> Result<Self> {
-        let tables = Tables::open(database, members)?;
+    /// Starts from the database. Without a [bootstrap](Tables::bootstrap), a node with an empty database
+    /// waits for a leader. Compaction leaves `keep` applied entries in the log.
+    pub fn start(config: Config, keep: u64, database: D, network: N) -> Result<Self> {
+        let tables = Tables::open(database)?;
         let config = Config { async_writes: true, ..config };
         // The applied index comes from the state. The stored commit index may be higher or lower.
         let node = RawNode::builder(Config { applied: tables.applied()?, ..config }).start(tables)?;

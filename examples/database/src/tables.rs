@@ -30,11 +30,21 @@ pub struct Tables<D> {
 }
 
 impl<D: Database> Tables<D> {
-    /// Opens the tables. Stores `members` only if the database is empty.
-    pub fn open(mut database: D, members: ConfState) -> Result<Self> {
-        if database.get(APPLIED)?.is_none() {
-            database.write(Batch::from([marker(APPLIED, LogPosition::ZERO, members)]), true)?;
+    /// Stores the initial members of a new cluster. Only the operator's command may call this, because an
+    /// empty database may also be a lost disk.
+    ///
+    /// # Errors
+    /// Returns an error if the database has members or entries, or if it fails.
+    pub fn bootstrap(database: &mut D, members: ConfState) -> Result<()> {
+        let stored = read(database, APPLIED, wire::decode_snapshot)?.metadata.conf_state;
+        if !stored.voters.is_empty() || database.scan(table(LOG))?.next().transpose()?.is_some() {
+            return Err("the database belongs to a cluster already: just start this node".into());
         }
+        database.write(Batch::from([marker(APPLIED, LogPosition::ZERO, members)]), true)
+    }
+
+    /// Opens the tables. An empty database has no members.
+    pub fn open(database: D) -> Result<Self> {
         let compacted = read(&database, COMPACTED, wire::decode_snapshot)?.position();
         let last = match database.scan(table(LOG))?.try_fold(None, |_, row| row.map(Some))? {
             Some((_, entry)) => wire::decode_entry(entry.into())?.index,

@@ -3,8 +3,9 @@
 use std::{cell::RefCell, fs, path::Path};
 
 use raft_core::{ConfState, Config, Message, NodeId, Storage};
-use raft_example_database::database::{Batch, Database};
+use raft_example_database::database::{Batch, Database, Result};
 use raft_example_database::server::{Network, Reply, Server};
+use raft_example_database::tables::Tables;
 use raft_example_database::{machine, on_redb};
 
 #[derive(Default)]
@@ -20,11 +21,14 @@ impl Network for &Client {
     }
 }
 
+fn bootstrap(directory: &Path) -> Result<()> {
+    Tables::bootstrap(&mut on_redb::open(directory)?, ConfState::of_voters(NodeId::new(1)))
+}
+
 impl Client {
     fn start(&self, directory: &Path) -> Server<redb::Database, &Client> {
         let (id, database) = (NodeId::new(1).unwrap(), on_redb::open(directory).unwrap());
-        let mut server =
-            Server::start(Config::new(id, 1), ConfState::of_voters([id]), 2, database, self).unwrap();
+        let mut server = Server::start(Config::new(id, 1), 2, database, self).unwrap();
         for _ in 0..30 {
             server.node.tick();
             server.work().unwrap();
@@ -42,9 +46,12 @@ impl Client {
 #[test]
 fn the_count_and_the_sessions_survive_a_restart() {
     let (directory, client) = (tempfile::tempdir().unwrap(), Client::default());
+    assert!(client.start(directory.path()).node.membership().is_empty(), "a start creates no cluster");
+    bootstrap(directory.path()).unwrap();
     let mut server = client.start(directory.path());
     (1..=10).for_each(|sequence| client.expect(&mut server, &machine::command(7, sequence), sequence));
     drop(server);
+    assert!(bootstrap(directory.path()).unwrap_err().to_string().contains("just start this node"));
 
     let mut server = client.start(directory.path());
     assert!(server.node.storage().first_index().unwrap().get() > 5);
@@ -57,6 +64,7 @@ fn the_count_and_the_sessions_survive_a_restart() {
 fn an_interrupted_creation_is_repeated_but_a_damaged_database_is_refused() {
     let (directory, client) = (tempfile::tempdir().unwrap(), Client::default());
     fs::write(directory.path().join("raft.redb.new"), [0; 4096]).unwrap();
+    bootstrap(directory.path()).unwrap();
     client.expect(&mut client.start(directory.path()), &machine::command(7, 1), 1);
 
     fs::write(directory.path().join("raft.redb"), [0; 4096]).unwrap();

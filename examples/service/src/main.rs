@@ -16,7 +16,7 @@ use raft_host::{Bytes, Consistency, Host, Index, Settings, StateMachine, WriteSn
 use tokio::runtime::Runtime;
 
 #[derive(Default)]
-pub(crate) struct Counter(u64);
+struct Counter(u64);
 
 impl StateMachine for Counter {
     type Output = u64;
@@ -44,7 +44,7 @@ impl StateMachine for Counter {
 
 const USAGE: &str = "usage: raft-example-service bootstrap|start ID DIRECTORY ID=ADDRESS...";
 
-pub(crate) async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Error>> {
+async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Error>> {
     Ok(match line {
         "+1" => node.write("+1").await?.to_string(),
         "get" => node.read(Consistency::Linearizable, |counter| counter.0).await?.to_string(),
@@ -52,7 +52,7 @@ pub(crate) async fn respond(node: &Host<Counter>, line: &str) -> Result<String, 
     })
 }
 
-pub(crate) fn settings(arguments: &[String]) -> Result<Settings, Box<dyn Error>> {
+fn settings(arguments: &[String]) -> Result<Settings, Box<dyn Error>> {
     let [id, directory, members @ ..] = arguments else { return Err(USAGE.into()) };
     let mut nodes = Vec::new();
     for member in members {
@@ -64,7 +64,7 @@ pub(crate) fn settings(arguments: &[String]) -> Result<Settings, Box<dyn Error>>
     Ok(settings)
 }
 
-pub(crate) async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
+async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     let (command, rest) = arguments.split_first().ok_or(USAGE)?;
     let node = match command.as_str() {
         "bootstrap" => return Ok(settings(rest)?.bootstrap().await?),
@@ -78,12 +78,10 @@ pub(crate) async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     Ok(node.stop().await?)
 }
 
-pub(crate) fn exit_code(service: impl Future<Output = Result<(), Box<dyn Error>>>) -> io::Result<ExitCode> {
-    let Err(error) = Runtime::new()?.block_on(service) else { return Ok(ExitCode::SUCCESS) };
+fn main() -> io::Result<ExitCode> {
+    let Err(error) = Runtime::new()?.block_on(run(std::env::args().skip(1).collect())) else {
+        return Ok(ExitCode::SUCCESS);
+    };
     eprintln!("error: {error}");
     Ok(ExitCode::FAILURE)
-}
-
-pub(crate) fn main() -> io::Result<ExitCode> {
-    exit_code(run(std::env::args().skip(1).collect()))
 }

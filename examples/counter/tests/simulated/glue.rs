@@ -3,7 +3,7 @@
 use std::{error::Error, io};
 
 use raft_core::{Bytes, ConfChangeV2, ConfState, MemoryStorage, Message, RawNode, SnapshotMetadata};
-use raft_example_counter::server::{Network, Reply, Server, Settings};
+use raft_example_counter::server::{Network, Reply, Server, Settings, bootstrap};
 use raft_example_counter::{counter::Counter, files::Files};
 use raft_kit::{Command, EventLoop, File, Input, Io};
 
@@ -39,9 +39,12 @@ impl EventLoop for Simulated {
     type State = Counter;
 
     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
+        if io.is_new_cluster() {
+            bootstrap(io.id(), io.initial_voters(), Lent(io.clone()))?;
+        }
         // A short log, so that each run has snapshots.
         let settings = Settings { id: io.id(), seed: io.seed(), voters: io.initial_voters(), log_length: 8 };
-        let mut server = Server::start(settings, Lent(io.clone()), Lent(io.clone()), || io.is_new_cluster())?;
+        let mut server = Server::start(settings, Lent(io.clone()), Lent(io.clone()))?;
         server.node.reconfigure(|config| {
             config.max_message_bytes = io.limit(config.max_message_bytes);
             config.max_committed_bytes = io.limit(config.max_committed_bytes);

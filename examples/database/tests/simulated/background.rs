@@ -53,7 +53,12 @@ impl<const IS_WRONG: bool> EventLoop for Server<IS_WRONG> {
 
     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
         let database = Lent::open(&io).map(|store| Buffered { store, unsynced: Batch::new() });
-        let tables = database.and_then(|it| Tables::open(it, ConfState::of_voters(io.initial_voters())));
+        let tables = database.and_then(|mut database| {
+            if io.is_new_cluster() {
+                Tables::bootstrap(&mut database, ConfState::of_voters(io.initial_voters()))?;
+            }
+            Tables::open(database)
+        });
         let config = Config { async_writes: true, ..Config::new(io.id(), io.seed()) };
         let node = RawNode::builder(config).start(tables.map_err(|it| it.to_string())?)?;
         Ok(Server { node, queued: Vec::new(), written: Vec::new(), io })

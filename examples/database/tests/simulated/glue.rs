@@ -61,9 +61,13 @@ impl<D: Open> EventLoop for Simulated<D> {
         let mut config = Config::new(io.id(), io.seed());
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
-        let members = ConfState::of_voters(if io.is_new_cluster() { io.initial_voters() } else { vec![] });
-        // A short log, so that each run has snapshots.
-        let server = D::open(&io).and_then(|database| Server::start(config, members, 3, database, Lent(io)));
+        let server = D::open(&io).and_then(|mut database| {
+            if io.is_new_cluster() {
+                Tables::bootstrap(&mut database, ConfState::of_voters(io.initial_voters()))?;
+            }
+            // A short log, so that each run has snapshots.
+            Server::start(config, 3, database, Lent(io))
+        });
         server.map(Simulated).map_err(|error| error as _)
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {

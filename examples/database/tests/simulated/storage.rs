@@ -57,7 +57,7 @@ impl StorageUnderTest for Disk {
 
     fn crash(&mut self) -> Result<()> {
         self.database.now.replace(self.database.durable.borrow().clone());
-        self.tables = Tables::open(self.database.clone(), ConfState::default())?;
+        self.tables = Tables::open(self.database.clone())?;
         Ok(())
     }
 
@@ -85,7 +85,8 @@ impl StorageUnderTest for Disk {
 fn the_tables_honour_the_contract_of_a_storage() {
     let create = |members: &ConfState| {
         let database = Memory::default();
-        Ok(Disk { tables: Tables::open(database.clone(), members.clone())?, database })
+        Tables::bootstrap(&mut database.clone(), members.clone())?;
+        Ok(Disk { tables: Tables::open(database.clone())?, database })
     };
     check(create).unwrap_or_else(|failure| panic!("{failure}"));
 }

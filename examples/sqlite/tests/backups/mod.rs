@@ -64,7 +64,7 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     let directory = directory.path();
     let open = |arguments: &str| Terminal::open(command(directory, "", arguments));
     let start = |name: &str| {
-        let node = open(&format!("1 --join {name} 1=127.0.0.1:0"));
+        let node = open(&format!("start 1 {name} 1=127.0.0.1:0"));
         node.read();
         node
     };
@@ -87,8 +87,8 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     for (setup, arguments, reason) in [
         ("", "restore 1 new damaged", "checksum is wrong"),
         ("", "restore 0 new backup", "`0` is not a node id"),
-        ("", "one new 1=127.0.0.1:0", "usage: "),
-        ("", "1 new 0=127.0.0.1:0", "`0` is not a node id"),
+        ("", "1 new 1=127.0.0.1:0", "usage: "),
+        ("", "start 1 new 0=127.0.0.1:0", "`0` is not a node id"),
         ("", "restore 1 new source", "no backup format"),
         ("", "import 1 new backup", "not a database"),
         (full, "restore 1 new backup", "too large"),
@@ -101,21 +101,21 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     killed.process.stdin.as_ref().unwrap().write_all(&backup[..2_000_000]).unwrap();
     assert_fails(directory, "", "restore 1 new backup", "in use");
     drop(killed);
-    for start in ["1 --join new 1=127.0.0.1:0", "1 new 1=127.0.0.1:0"] {
+    for start in ["start 1 new 1=127.0.0.1:0", "bootstrap 1 new 1=127.0.0.1:0"] {
         assert_fails(directory, "", start, "is unfinished");
     }
     fs::create_dir_all(directory.join("imported/import.unfinished")).unwrap();
-    assert_fails(directory, "", "1 --join imported 1=127.0.0.1:0", "is unfinished");
+    assert_fails(directory, "", "start 1 imported 1=127.0.0.1:0", "is unfinished");
     assert!(!directory.join("new/raft").exists());
     open("restore 1 new backup").read();
-    assert_fails(directory, full, "1 --join new 1=127.0.0.1:0", "too large");
+    assert_fails(directory, full, "start 1 new 1=127.0.0.1:0", "too large");
     assert_eq!(start("new").ask("query SELECT rowid, length(a) FROM t"), "[[7,4000000]]");
 }
 
 #[test]
 fn a_database_that_would_differ_between_nodes_is_refused() {
     for (sql, arguments, reason) in [
-        ("CREATE TABLE t(a)", "1 . 1=127.0.0.1:0", "`import` it"),
+        ("CREATE TABLE t(a)", "start 1 . 1=127.0.0.1:0", "`import` it"),
         ("CREATE VIRTUAL TABLE t USING dbstat", "import 1 new db.sqlite", "t breaks a rule"),
         ("CREATE TABLE t(a); INSERT INTO t(rowid) VALUES (~(1 << 63))", "import 1 new db.sqlite", "random"),
     ] {

@@ -15,7 +15,7 @@ fn the_data_of_each_release_opens() {
         let copy = directory.path().join("1");
         assert!(Command::new("cp").arg("-R").args([&sample, &copy]).status().unwrap().success());
         let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-sqlite"));
-        command.arg("1").arg(copy).arg("1=127.0.0.1:0");
+        command.args(["start", "1"]).arg(copy).arg("1=127.0.0.1:0");
         let mut node = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -19,13 +19,15 @@ struct Single {
 impl Single {
     fn new() -> Single {
         let member = format!("1={}", addresses::free(1).into_iter().next().unwrap().1);
-        Single { directory: tempfile::tempdir().unwrap(), member }
+        let directory = tempfile::tempdir().unwrap();
+        let mut bootstrap = terminal::command(directory.path(), "", &format!("bootstrap 1 data {member}"));
+        assert!(bootstrap.status().unwrap().success());
+        Single { directory, member }
     }
 
     fn start(&self, trial_seconds: u32) -> Terminal {
-        let join = if self.directory.path().join("data").exists() { " --join" } else { "" };
         let setup = format!("ulimit -c 0; export RAFT_TRIAL_SECONDS={trial_seconds}");
-        let arguments = format!("1{join} data {}", self.member);
+        let arguments = format!("start 1 data {}", self.member);
         let node = Terminal::open(terminal::command(self.directory.path(), &setup, &arguments));
         assert_eq!(node.read(), "node 1 is running");
         node
@@ -121,12 +123,12 @@ fn slow_steps_block_no_node_across_a_restart() {
 #[test]
 fn writes_of_any_size_are_refused_before_the_disk_is_full() {
     let Single { directory, member } = Single::new();
-    let disk =
-        r#"mkdir -p disk; exec unshare -rm sh -ec 'mount -t tmpfs -o size=140m none disk; exec "$@"' -"#;
+    let mount = "mount -t tmpfs -o size=140m none disk; cp -R data disk";
+    let disk = format!(r#"mkdir -p disk; exec unshare -rm sh -ec '{mount}; exec "$@"' -"#);
     if !terminal::command(directory.path(), &format!("{disk} true"), "").output().unwrap().status.success() {
         return println!("SKIPPED: can't mount a small disk");
     }
-    let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("1 disk/data {member}"));
+    let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("start 1 disk/data {member}"));
     let node = Terminal::open(terminal::command(directory.path(), &setup, &arguments));
     assert_eq!(node.read(), "node 1 is running");
     node.ask("once 1 1 CREATE TABLE t(a)");
