@@ -31,6 +31,7 @@
 //!
 //! * [`observer`]: the connections of a node that waits for its repair
 //! * [`peer`]: the state of another node
+//! * [`network`]: dialling and accepting, which the tests replace to run in virtual time
 //! * [`addresses`]: the addresses of another node
 //! * [`inbox`]: the state of the snapshots that this node receives
 //! * [`streamed`]: snapshots of a state machine on disk, which have no file at the sender
@@ -58,6 +59,7 @@ mod incoming;
 mod inject;
 mod lane;
 mod members;
+mod network;
 mod observer;
 mod outgoing;
 mod peer;
@@ -73,6 +75,8 @@ mod state;
 mod stream;
 mod streamed;
 mod tasks;
+#[cfg(test)]
+mod tests;
 #[cfg(feature = "tls")]
 mod tls;
 #[cfg(not(feature = "tls"))]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
-use std::time::Instant;
 
 use raft_driver::GroupId;
 use raft_driver::disk::snapshot::SnapshotReceiver;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 /// The snapshots that this node receives.
 #[derive(Default)]

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use raft_proto::NodeId;
 use slog::Logger;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::stream::Stream;
+use super::stream::{Connection, Stream};
 use crate::files::{CertificateError, TlsFiles};
+
+pub(crate) type PeerCertificate = Infallible;
 
 /// Has no value, because certificates can't be loaded.
 pub(crate) enum Tls {}
@@ -31,16 +32,16 @@ impl Tls {
         match *self {}
     }
 
-    pub(crate) async fn connect(&self, _: TcpStream, _: NodeId) -> io::Result<Stream> {
+    pub(crate) async fn connect(&self, _: impl Connection, _: NodeId) -> io::Result<Stream> {
         match *self {}
     }
 
-    pub(crate) async fn accept(&self, _: TcpStream) -> io::Result<(Stream, Infallible)> {
+    pub(crate) async fn accept(&self, _: impl Connection) -> io::Result<(Stream, PeerCertificate)> {
         match *self {}
     }
 }
 
-pub(crate) fn belongs_to(cert: &Infallible, _: NodeId) -> bool {
+pub(crate) fn belongs_to(cert: &PeerCertificate, _: NodeId) -> bool {
     match *cert {}
 }
 

@@ -149,18 +149,4 @@ mod tests {
         let both = Signs { every: Duration::from_secs(1), limit: Duration::from_secs(3) };
         assert_eq!(Signs::agreed(3000, 6000), both);
     }
-
-    #[tokio::test]
-    async fn signs_of_life_keep_a_connection_and_silence_ends_it() {
-        let signs = Signs::agreed(1000, 1000);
-        let (mut near, far) = tokio::io::duplex(64);
-        let watching = watch(far, signs);
-        tokio::pin!(watching);
-        tokio::select! {
-            ended = &mut watching => panic!("{ended}"),
-            failed = send(&mut near, signs) => panic!("{failed}"),
-            () = tokio::time::sleep(Duration::from_millis(1500)) => {}
-        }
-        assert_eq!(watching.await.kind(), io::ErrorKind::TimedOut);
-    }
 }

@@ -40,6 +40,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::frame::{invalid, put_frame, read_frame};
+use super::network::Network;
 use super::outgoing::dial;
 use super::peer::Peer;
 use super::signs::{self, Attentive, Signs};
@@ -162,11 +163,11 @@ async fn stream(
     // The source is used and dropped on another thread, because either can take long.
     let (begin, begun) = oneshot::channel();
     let (chunks, produced) = mpsc::channel(CHUNKS_WAITING);
-    tokio::task::spawn_blocking(move || {
-        let Ok(skipped) = begun.blocking_recv() else { return };
-        let send = |chunk| chunks.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into());
+    transport.network.spawn_blocking(move |mut waiter| {
+        let Ok(skipped) = waiter.wait(begun) else { return };
+        let send = |chunk| waiter.wait(chunks.send(Ok(chunk))).map_err(|_| io::ErrorKind::BrokenPipe.into());
         let end = source.produce(skipped, send).map(|()| Bytes::new());
-        let _ = chunks.blocking_send(end);
+        let _ = waiter.wait(chunks.send(end));
     });
     let target = peer.addresses().target().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let (stream, identity) = dial(transport, peer, Purpose::Snapshot, &target).await?;
@@ -226,24 +227,16 @@ async fn within<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -
     timeout(limit, step).await.map_err(|_| late())?
 }
 
+/// Writes, flushes and empties the buffer. It may take long, as long as each [`STEP`] has progress.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), buffer: &mut BytesMut) -> io::Result<()> {
-    write_all(writer, buffer, STEP).await?;
-    buffer.clear();
-    Ok(())
-}
-
-/// Writes and flushes the bytes. It may take long, as long as the writer takes some within `patience`.
-async fn write_all(
-    writer: &mut (impl AsyncWrite + Unpin),
-    mut bytes: &[u8],
-    patience: Duration,
-) -> io::Result<()> {
-    while !bytes.is_empty() {
-        if within(patience, writer.write_buf(&mut bytes)).await? == 0 {
+    let mut rest = &buffer[..];
+    while !rest.is_empty() {
+        if within(STEP, writer.write_buf(&mut rest)).await? == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    within(patience, writer.flush()).await
+    buffer.clear();
+    within(STEP, writer.flush()).await
 }
 
 /// A response of the receiver.
@@ -265,8 +258,7 @@ async fn answer(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Answer> {
             continue;
         }
         return match frame.split_first() {
-            // A receiver that can't resume transfers sends no offset.
-            Some((&CONTINUE, mut rest)) => Ok(Answer::Continue(rest.try_get_u64().unwrap_or(0))),
+            Some((&CONTINUE, mut rest)) => rest.try_get_u64().map(Answer::Continue).map_err(invalid),
             Some((&ALREADY_PRESENT, _)) => Ok(Answer::AlreadyPresent),
             Some((&REFUSED, reason)) => Err(io::Error::other(format!(
                 "the peer refused the snapshot: {}",
@@ -342,8 +334,9 @@ pub(super) async fn receive(
         };
         info!(log, "receiving a snapshot"; "index" => index, "bytes" => descriptor.size, "present" => file.received());
         reply(&mut writer, Ok(Answer::Continue(file.received()))).await?;
+        let push = |file: &mut SnapshotReceiver, chunk: Bytes| file.push(&chunk);
         let stored =
-            store_chunks(&mut reader, STEP, file, |file, chunk| file.push(&chunk), SnapshotReceiver::finish);
+            store_chunks(&transport.network, &mut reader, STEP, file, push, SnapshotReceiver::finish);
         match signs::during(&mut writer, signs, stored).await {
             Ok(Ok(_)) => info!(log, "received a snapshot"; "index" => index, "bytes" => descriptor.size),
             Ok(Err((file, reason))) => {
@@ -360,7 +353,7 @@ pub(super) async fn receive(
         };
         info!(log, "receiving a snapshot"; "index" => index);
         reply(&mut writer, Ok(Answer::Continue(0))).await?;
-        let stored = store_chunks(&mut reader, PRODUCE, file, Spool::push, Spool::finish);
+        let stored = store_chunks(&transport.network, &mut reader, PRODUCE, file, Spool::push, Spool::finish);
         install.snapshot = match signs::during(&mut writer, signs, stored).await {
             Ok(stored) => stored.map_err(|(_, reason)| reason)?,
             Err(error) => return reply(&mut writer, Err(&refuse(error))).await,
@@ -389,6 +382,7 @@ async fn expire(transport: Weak<Transport>, received: u64) {
 /// Writes the chunks to a file. If the connection fails, or no byte arrives within `patience`, returns the
 /// unfinished file and the reason.
 async fn store_chunks<F: Send + 'static, T: Send + 'static>(
+    network: &Network,
     reader: &mut (impl AsyncRead + Unpin),
     patience: Duration,
     mut file: F,
@@ -396,8 +390,8 @@ async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     finish: fn(F) -> Result<T, SnapshotError>,
 ) -> Result<Result<T, (F, io::Error)>, SnapshotError> {
     let (chunks, mut to_disk) = mpsc::channel::<Bytes>(CHUNKS_WAITING);
-    let storing = tokio::task::spawn_blocking(move || {
-        while let Some(chunk) = to_disk.blocking_recv() {
+    let storing = network.spawn_blocking(move |mut waiter| {
+        while let Some(chunk) = waiter.wait(to_disk.recv()) {
             // An empty chunk marks the end.
             if chunk.is_empty() {
                 return finish(file).map(Ok);
@@ -422,46 +416,4 @@ async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     drop(chunks);
     let stored = storing.await.map_err(io::Error::other)??;
     Ok(stored.map_err(|file| (file, broken)))
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncReadExt, duplex};
-
-    use super::*;
-
-    const PATIENCE: Duration = Duration::from_millis(500);
-
-    /// Sends a chunk that takes twice the patience, over a link that carries only this many bytes. Returns
-    /// whether the sender and the receiver have finished.
-    async fn transfer(carried: u64) -> (bool, bool) {
-        let ((mut sender, near), (mut far, mut receiver)) = (duplex(1_000), duplex(1_000));
-        let (mut near, mut frames) = (near.take(carried), BytesMut::new());
-        for length in [50_000, 0] {
-            put_frame(&mut frames, |frame| frame.put_bytes(7, length)).unwrap();
-        }
-        let link = async {
-            let mut part = [0; 1_000];
-            while let count @ 1.. = near.read(&mut part).await.unwrap() {
-                tokio::time::sleep(PATIENCE / 25).await;
-                far.write_all(&part[..count]).await.unwrap();
-            }
-            std::future::pending().await
-        };
-        let receiving = store_chunks(&mut receiver, PATIENCE, (), |(), _| Ok(()), Ok);
-        let ends = async { tokio::join!(write_all(&mut sender, &frames, PATIENCE), receiving) };
-        // After a pause of this thread, the link moves before the ends look at their timers.
-        let (sent, stored) = tokio::select! {
-            biased;
-            never = link => never,
-            results = ends => results,
-        };
-        (sent.is_ok(), stored.unwrap().is_ok())
-    }
-
-    #[tokio::test]
-    async fn a_chunk_may_take_long_as_long_as_its_bytes_move() {
-        assert_eq!(transfer(u64::MAX).await, (true, true));
-        assert_eq!(transfer(5_000).await, (false, false));
-    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Shutdown;
 use std::sync::{Arc, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_driver::disk::SnapshotStore;
 use raft_driver::internal::PeerEvent;
@@ -14,9 +14,11 @@ use socket2::Socket;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::inbox::Inbox;
 use super::incoming;
+use super::network::{Listener, Network};
 use super::peer::Peers;
 use super::signs::SILENCE;
 use super::spare::Spare;
@@ -56,6 +58,17 @@ impl Transport {
         store: SnapshotStore,
         log: &Logger,
     ) -> Arc<Transport> {
+        Transport::start_on(Network::Tcp, Listener::Tcp(listener), settings, events, store, log)
+    }
+
+    pub(super) fn start_on(
+        network: Network,
+        listener: Listener,
+        settings: Settings,
+        events: mpsc::Sender<PeerEvent>,
+        store: SnapshotStore,
+        log: &Logger,
+    ) -> Arc<Transport> {
         let log = log.new(o!("module" => "transport"));
         let Settings { own, tls, patience, members } = settings;
         let silence = u64::try_from((patience * SILENCE).as_millis()).unwrap_or(u64::MAX);
@@ -63,6 +76,7 @@ impl Transport {
         let peers = RwLock::new(Peers::new(members));
         let transport = Arc::new(Transport {
             own,
+            network,
             cluster: watch::Sender::default(),
             tls: watch::Sender::new(tls.map(Arc::new)),
             patience,

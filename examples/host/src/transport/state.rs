@@ -3,7 +3,7 @@
 use std::io;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_driver::GroupId;
 use raft_driver::disk::SnapshotStore;
@@ -14,9 +14,11 @@ use slog::Logger;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use super::faults::{Links, Recorder};
 use super::inbox::Inbox;
+use super::network::Network;
 use super::peer::{Peer, PeerLink, Peers};
 use super::round_trips::RoundTrips;
 use super::spare::Spare;
@@ -26,6 +28,7 @@ use super::tls::Tls;
 /// The connections to all other nodes.
 pub(crate) struct Transport {
     pub(super) own: Identity,
+    pub(super) network: Network,
     /// The facts about the cluster, as far as this node knows.
     pub(super) cluster: watch::Sender<Known>,
     /// Encrypts new connections, if it is set.

@@ -17,11 +17,10 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use slog::{Logger, error, warn};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::stream::Stream;
+use super::stream::{Connection, Stream};
 use crate::files::{CertificateError, TlsFiles, explain_tls_error, read_certificates, read_private_key};
 use certificate::Certificate;
 
@@ -47,6 +46,9 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
     use rustls::crypto::ring::default_provider;
     Arc::new(default_provider())
 }
+
+/// The certificate that the other side of a connection has shown.
+pub(crate) type PeerCertificate = CertificateDer<'static>;
 
 /// Opens and accepts encrypted connections.
 pub(crate) struct Tls {
@@ -127,12 +129,15 @@ impl Tls {
     }
 
     /// Encrypts a connection to a node, and checks that it reached this node.
-    pub(crate) async fn connect(&self, stream: TcpStream, id: NodeId) -> io::Result<Stream> {
+    pub(crate) async fn connect(&self, stream: impl Connection + 'static, id: NodeId) -> io::Result<Stream> {
         Ok(Box::new(self.connector.connect(server_name(id)?, stream).await?))
     }
 
     /// Accepts an encrypted connection. Also returns the certificate of the other side.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(Stream, CertificateDer<'static>)> {
+    pub(crate) async fn accept(
+        &self,
+        stream: impl Connection + 'static,
+    ) -> io::Result<(Stream, PeerCertificate)> {
         let stream = self.acceptor.accept(stream).await?;
         let cert = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let cert = cert.ok_or_else(|| io::Error::other("the other side has no certificate"))?;

@@ -13,11 +13,11 @@ fn frame(bytes: &[u8]) -> Vec<u8> {
     [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat()
 }
 
-/// Encodes a heartbeat in term 1 of the first group. The protobuf field numbers are: `type` 1, `to` 2,
-/// `from` 3, `term` 4.
-fn heartbeat(from: u8, to: u8) -> Vec<u8> {
+/// Encodes the reply to a heartbeat in term 1 of the first group. The protobuf field numbers are: `type` 1,
+/// `to` 2, `from` 3, `term` 4.
+fn heartbeat_reply(from: u8, to: u8) -> Vec<u8> {
     let (group, message) = ([0; 8], [0]);
-    frame(&[&group[..], &message, &[8, 8, 16, to, 24, from, 32, 1]].concat())
+    frame(&[&group[..], &message, &[8, 9, 16, to, 24, from, 32, 1]].concat())
 }
 
 /// Encodes the first frame in either direction.
@@ -82,8 +82,8 @@ async fn a_peer_that_sends_invalid_messages_is_disconnected() {
     for (purpose, bytes, reason) in [
         ("Control", oversized, "a frame of 68157440 bytes is too large (limit 67108864)"),
         ("Control", frame(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 8]), "malformed"),
-        ("Control", heartbeat(2, 1), "a message from node 2"),
-        ("Snapshot", heartbeat(3, 1), "not a snapshot"),
+        ("Control", heartbeat_reply(2, 1), "a message from node 2"),
+        ("Snapshot", heartbeat_reply(3, 1), "not a snapshot"),
     ] {
         let stream = send(&site, &[hello(&site, purpose, 3, 1), bytes].concat()).await;
         assert!(rest(stream).await.contains(ACCEPTED), "{reason}");
@@ -105,7 +105,7 @@ async fn a_new_connection_of_a_peer_replaces_the_old_one() {
     }
     // The node still reads from the latest connection, and a message that the core rejects does no harm.
     let mut last = streams.pop().unwrap();
-    last.write_all(&heartbeat(3, 2)).await.unwrap();
+    last.write_all(&heartbeat_reply(3, 2)).await.unwrap();
     log.shows(&["refused a message", "peer=3"]).await;
     for stream in streams {
         assert!(rest(stream).await.contains(ACCEPTED));
@@ -124,17 +124,4 @@ async fn an_outdated_peer_is_refused_and_both_sides_learn_what_to_do() {
     let response = rest(send(&site, &hello).await).await;
     assert!(response.contains(&format!(r#"{{"Refused":"{REMEDY}"#)), "{response}");
     log.shows(&["refused a connection", REMEDY]).await;
-}
-
-#[tokio::test]
-async fn the_log_says_once_that_a_peer_is_lost_and_once_that_it_is_back() {
-    let (site, log) = (Site::new(2).await, Log::default());
-    let node = site.start_with::<InMemory>(1, |it| log.attach(it)).await;
-    let peer = site.start::<InMemory>(2).await;
-    until("the connections", async || node.links().iter().any(|link| link.connected)).await;
-    stop([peer]).await;
-    log.shows(&["can't connect to a peer"]).await;
-    let _peer = site.start::<InMemory>(2).await;
-    log.shows(&["reachable again"]).await;
-    assert_eq!([log.count(&["can't connect to a peer"]), log.count(&["reachable again"])], [1, 1]);
 }

@@ -53,11 +53,6 @@ pub(super) async fn has_voters<M: Kind>(group: &Host<M>, voters: &[u64]) {
     until("the voters", async || status(group).await.conf_state.voters == voters).await;
 }
 
-/// Waits until a node leads, and returns its position.
-pub(super) async fn leader<M: Machine>(nodes: &[Host<M>]) -> usize {
-    found("a leader", async || nodes.iter().position(|node| node.view().role == RoleKind::Leader)).await
-}
-
 /// Removes a voter, even if elections or other changes interfere.
 pub(super) async fn remove_voter<M: Machine>(node: &Host<M>, id: u64) {
     let is_gone = async || !status(node).await.conf_state.voters.contains(&id);
