@@ -9,6 +9,10 @@ pub fn bytes(
     limits: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
     move |text| match text.parse() {
+        // Some programs take these for powers of 1,000, and others for powers of 1,024.
+        Ok(_) if text.ends_with(|unit: char| "kmgtpe".contains(unit.to_ascii_lowercase())) => Err(format!(
+            "`{text}` is ambiguous: write {text}iB for powers of 1,024, or {text}B for powers of 1,000"
+        )),
         Ok(ByteSize(bytes)) if bytes < *limits.start() => {
             Err(format!("must be at least {}", ByteSize(*limits.start())))
         }
@@ -27,11 +31,12 @@ mod tests {
     #[test]
     fn a_size_has_a_unit_or_counts_bytes() {
         let parse = bytes(1 << 10..=1 << 40);
-        let valid = ["8GiB", "1.5 gi", "500MB", "2G", "64KiB", "1048576"].map(|text| parse(text).unwrap());
+        let valid = ["8GiB", "1.5 gi", "500MB", "2GB", "64KiB", "1048576"].map(|text| parse(text).unwrap());
         assert_eq!(valid, [8 << 30, 3 << 29, 500_000_000, 2_000_000_000, 64 << 10, 1 << 20]);
         for text in ["", "GiB", "-1GiB", "8 gigs", "nan", "1e9", "1,5GiB"] {
             assert_eq!(parse(text), Err(format!("`{text}` is not of the form 8GiB, 500MB or 4096")));
         }
+        assert!(parse("2G").unwrap_err().contains("write 2GiB for powers of 1,024, or 2GB for"));
         assert_eq!(parse("8"), Err("must be at least 1.0 KiB".to_owned()));
         assert_eq!(parse("99999999999EiB"), Err("must not exceed 1.0 TiB".to_owned()));
     }
