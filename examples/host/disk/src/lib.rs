@@ -111,7 +111,8 @@ pub use recovery::inspect::Remains;
 pub use recovery::merge::{MergeError, Merged};
 pub use snapshot::SnapshotStore;
 
-/// Items for raft-driver and raft-host alone. They can change in any version, like the hidden members of this crate.
+/// Items for raft-driver and raft-host alone. They can change in any version, like the hidden members of this
+/// crate.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address_book::group_list::MAX_BYTES;

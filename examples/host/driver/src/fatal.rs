@@ -77,7 +77,8 @@ pub enum Fatal {
 }
 
 impl Fatal {
-    /// Returns whether this node's data differs from its cluster's, so that it must not start with them again.
+    /// Returns whether this node's data differs from its cluster's, so that it must not start with them
+    /// again.
     pub fn is_divergence(&self) -> bool {
         matches!(
             self,

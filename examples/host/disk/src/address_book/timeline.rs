@@ -4,8 +4,8 @@
 //! restored from copies, a term can be used twice. So each leader writes a random id into the log before its
 //! first command. A timeline lists where each term begins, and its id.
 //!
-//! **A timeline may be incomplete, but never wrong.** Logs of an early format have no ids, and their snapshots
-//! no timeline. Two timelines therefore conflict only where both know something.
+//! **A timeline may be incomplete, but never wrong.** Logs of an early format have no ids, and their
+//! snapshots no timeline. Two timelines therefore conflict only where both know something.
 
 use raft_proto::{Index, LogPosition, Term};
 use serde::{Deserialize, Serialize};

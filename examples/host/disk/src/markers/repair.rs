@@ -182,8 +182,8 @@ impl Marks {
 #[derive(Debug)]
 pub struct Unusable(Arc<DataDir>);
 
-/// Withdraws the mistaken declaration that the directory of a stopped node is a restored copy. Returns false if
-/// it has none, or if its repair has begun to move the files. **A real copy can lose acknowledged writes
+/// Withdraws the mistaken declaration that the directory of a stopped node is a restored copy. Returns false
+/// if it has none, or if its repair has begun to move the files. **A real copy can lose acknowledged writes
 /// afterwards.**
 ///
 /// # Errors

@@ -67,8 +67,8 @@ impl PeerView {
 }
 
 impl NodeHealth {
-    /// Describes a node that can't report on its groups, because it isn't running. Without a problem, it counts
-    /// as healthy in each group whose leader doesn't object.
+    /// Describes a node that can't report on its groups, because it isn't running. Without a problem, it
+    /// counts as healthy in each group whose leader doesn't object.
     pub fn new(id: NodeId, problem: Option<Problem>) -> NodeHealth {
         NodeHealth {
             id,

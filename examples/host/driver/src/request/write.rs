@@ -39,8 +39,8 @@ pub struct Applied<T> {
 pub enum WriteError {
     /// The write was not proposed. It has no effect and never will.
     NotProposed(ProposeError),
-    /// The write was not proposed, because this node has started empty, and doesn't have the group's data yet.
-    /// It has no effect and never will. Another node may take it.
+    /// The write was not proposed, because this node has started empty, and doesn't have the group's data
+    /// yet. It has no effect and never will. Another node may take it.
     CatchingUp,
     /// The write was not proposed, because the group gets more writes than it can finish in time. It has no
     /// effect and never will.

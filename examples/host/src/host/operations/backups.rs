@@ -162,7 +162,8 @@ impl Write for Cancellable<'_> {
     }
 }
 
-/// A file that gets its name when it is flushed, which only [`BackupWriter::finish`] does. Otherwise it is deleted.
+/// A file that gets its name when it is flushed, which only [`BackupWriter::finish`] does. Otherwise it is
+/// deleted.
 struct NewFile {
     file: File,
     temporary: PathBuf,

@@ -35,8 +35,8 @@ pub(super) trait Carrier {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Expected {
     Both(&'static str),
-    /// The request uses `administer`, `leaderless_timeout` or an option of a read. A `Node` has none of these,
-    /// and gets the plain request.
+    /// The request uses `administer`, `leaderless_timeout` or an option of a read. A `Node` has none of
+    /// these, and gets the plain request.
     HostOnly {
         host: &'static str,
         node: &'static str,
