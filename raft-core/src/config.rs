@@ -6,8 +6,8 @@ use raft_proto::{Index, NodeId};
 
 /// The settings of a node. [`Config::new`] returns the defaults, which suit most clusters.
 ///
-/// Pass it to [`RawNode::builder`](crate::RawNode::builder). This struct gets no new fields: further settings
-/// are methods of [`NodeBuilder`](crate::NodeBuilder).
+/// Pass it to [`RawNode::builder`](crate::RawNode::builder). Fill in the other fields with `..`, as below,
+/// because later versions may add some. [`NodeBuilder`](crate::NodeBuilder) has further settings.
 ///
 /// ```
 /// use raft_core::{Config, Index, NodeId};

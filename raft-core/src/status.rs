@@ -77,7 +77,7 @@ pub struct BasicStatus {
 /// expensive, call [`basic_status`](crate::Inspect::basic_status), [`conf_state`](crate::Inspect::conf_state)
 /// or [`progress`](crate::Inspect::progress) instead.
 ///
-/// This struct and its parts get no new fields: [`Inspect`](crate::Inspect) reports all further facts.
+/// Later versions may add fields to this struct and its parts. [`Inspect`](crate::Inspect) reports further facts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Status {
