@@ -84,7 +84,9 @@ fn sections(text: &str, tool: &str) -> Result<Vec<Pem>, String> {
 
 /// Returns the content of a section, if its label is one of this type.
 fn object<T: PemObject>(section: &Pem) -> Option<T> {
-    T::from_pem(SectionKind::try_from(section.tag().as_bytes()).ok()?, section.contents().to_vec())
+    // OpenSSL reads this label too. Skipping it would silently drop a CA from a bundle.
+    let label = if section.tag() == "X509 CERTIFICATE" { "CERTIFICATE" } else { section.tag() };
+    T::from_pem(SectionKind::try_from(label.as_bytes()).ok()?, section.contents().to_vec())
 }
 
 fn lacks(wanted: &str, sections: &[Pem]) -> String {
@@ -123,6 +125,8 @@ mod tests {
         }
         let joined = format!("{}{pem}", pem.trim_end());
         assert_eq!(written(joined.as_bytes(), read_certificates).unwrap().len(), 2);
+        let bundle = format!("{pem}{}", pem.replace(" CERTIFICATE", " X509 CERTIFICATE"));
+        assert_eq!(written(bundle.as_bytes(), read_certificates).unwrap().len(), 2);
         assert_eq!(written(&utf_16(&format!("\u{feff}{pem}")), read_certificates).unwrap().len(), 1);
         let latin = [b"# J\xfcrgen\n", pem.as_bytes()].concat();
         assert_eq!(written(&latin, read_certificates).unwrap().len(), 1);

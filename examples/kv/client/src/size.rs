@@ -11,7 +11,8 @@ pub fn bytes(
     move |text| match text.parse() {
         // Some programs take these for powers of 1,000, and others for powers of 1,024.
         Ok(_) if text.ends_with(|unit: char| "kmgtpe".contains(unit.to_ascii_lowercase())) => Err(format!(
-            "`{text}` is ambiguous: write {text}iB for powers of 1,024, or {text}B for powers of 1,000"
+            "`{text}` is ambiguous: write {0}iB for powers of 1,024, or {0}B for powers of 1,000",
+            text.to_uppercase()
         )),
         Ok(ByteSize(bytes)) if bytes < *limits.start() => {
             Err(format!("must be at least {}", ByteSize(*limits.start())))
