@@ -39,6 +39,9 @@
 //! assert_eq!(wire::decode_message(buf.freeze()), Ok(message));
 //! ```
 //!
+//! A byte stream such as TCP has no message boundaries. Send each message in a length-prefixed frame, with
+//! [`FrameWriter`] and [`FrameReader`].
+//!
 //! [`Bytes`]: bytes::Bytes
 //! [`Entry::encoded_len`]: crate::Entry::encoded_len
 //! [`Payload::len`]: crate::Payload::len
@@ -46,6 +49,7 @@
 mod decode;
 mod encode;
 mod error;
+mod frame;
 mod numbers;
 #[cfg(feature = "prost")]
 mod prost;
@@ -60,6 +64,7 @@ pub use encode::{
     encode_message, encode_message_into, encode_snapshot, encoded_len,
 };
 pub use error::{BufferTooSmall, DecodeError, Flaw};
+pub use frame::{DEFAULT_FRAME_LIMIT, FrameError, FrameReader, FrameWriter};
 #[cfg(feature = "prost")]
 pub use prost::ProstMessage;
 

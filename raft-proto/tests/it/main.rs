@@ -12,6 +12,7 @@
 
 mod by_hand;
 mod by_hand_stored;
+mod frames;
 mod from_etcd;
 mod garbage;
 #[path = "../prost/mod.rs"]

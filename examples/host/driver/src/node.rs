@@ -34,6 +34,7 @@ pub use engine::status::Backlog;
 pub use error::StartError;
 pub use handle::{Input, Node};
 pub use job::{Done, Job, JobKind};
+pub use raft_proto::wire::{FrameError, FrameReader, FrameWriter};
 pub use request::Request;
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};
