@@ -37,7 +37,7 @@ pub fn any_calls(data: &[u8]) {
     if c {
         builder = builder.commit_groups((1..=3).filter_map(NodeId::new).zip([1, 1, 2]));
     }
-    let Ok(raw) = builder.start(disk) else { return };
+    let Ok(raw) = raft_core::repeatable(|| builder.start(disk)) else { return };
     let mut node = Watched::new(raw, Default::default());
     while !dice.is_spent() {
         any_call(&mut dice, Near::of(node.node()), node.node().id())(&mut node);

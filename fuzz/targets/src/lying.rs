@@ -22,7 +22,8 @@ pub fn lying_storage(data: &[u8]) {
     let disk = any_disk(&mut dice.borrow_mut());
     let config = any_config(&mut dice.borrow_mut());
     let builder = RawNode::builder(config).commit_on_followers(data.len().is_multiple_of(2));
-    let Ok(raw) = builder.start(LyingStorage { disk, dice: Rc::clone(&dice) }) else {
+    let Ok(raw) = raft_core::repeatable(|| builder.start(LyingStorage { disk, dice: Rc::clone(&dice) }))
+    else {
         return;
     };
     let mut node = Watched::new(raw, Default::default());

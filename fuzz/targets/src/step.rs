@@ -35,7 +35,7 @@ fn honest_node(dice: &mut Dice, commit_on_followers: bool) -> RawNode<MemoryStor
     config.async_writes = dice.one_in(2);
     let storage = MemoryStorage::new_cluster([1, 2, 3].map(id));
     let builder = RawNode::builder(config).commit_on_followers(commit_on_followers);
-    let mut node = builder.start(storage).expect("the settings are valid");
+    let mut node = raft_core::repeatable(|| builder.start(storage)).expect("the settings are valid");
     node.vouch_for_storage();
     for _ in 0..dice.below(6) {
         match dice.below(4) {

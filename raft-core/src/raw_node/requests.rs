@@ -93,11 +93,15 @@ impl<S: Storage> RawNode<S> {
     /// while node.has_ready() {
     ///     let ready = node.ready();
     ///     node.storage_mut().persist(&ready)?;
-    ///     for entry in ready.committed_entries.iter() {
-    ///         if let Some(change) = entry.payload.as_conf_change()
-    ///             && let Ok(conf_state) = node.apply_conf_change(&change)
-    ///         {
-    ///             node.storage_mut().set_conf_state(conf_state);
+    ///     for committed in ready.committed() {
+    ///         match committed {
+    ///             raft_core::Committed::Entry(entry) => {
+    ///                 if let Some(change) = entry.payload.as_conf_change() {
+    ///                     // All nodes ignore an invalid change.
+    ///                     let _ = node.apply_conf_change(&change);
+    ///                 }
+    ///             }
+    ///             raft_core::Committed::Snapshot(_) => return Err("a lone node gets no snapshot".into()),
     ///         }
     ///     }
     ///     node.advance(ready)?;

@@ -92,17 +92,16 @@ impl Node {
     /// # Errors
     /// Returns the reason if the core refuses the settings or the disk.
     pub(super) fn start(&mut self) -> Result<(), String> {
-        let mut disk = self.disk.clone();
+        let disk = self.disk.clone();
         self.machine = Machine::default();
         if let Ok(snapshot) = disk.snapshot(Index::ZERO, self.id) {
-            disk.set_conf_state(snapshot.metadata.conf_state.clone());
             self.machine = Machine::restore(&snapshot);
         }
         self.incarnation = self.incarnation.saturating_add(1);
         let seed = self.config.seed.wrapping_mul(1_000).wrapping_add(self.incarnation);
         let config = Config { seed, applied: self.machine.applied.index, ..self.config.clone() };
         let builder = RawNode::builder(config).vouch_for_storage(self.intact);
-        let raw = builder.start(disk).map_err(|error| error.to_string())?;
+        let raw = raft_core::repeatable(|| builder.start(disk)).map_err(|error| error.to_string())?;
         (self.raw, self.paused, self.wiped) = (Some(raw), false, false);
         Ok(())
     }

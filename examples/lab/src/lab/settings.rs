@@ -37,7 +37,7 @@ impl Default for Settings {
             load: 0,
             snapshot_every: 0,
             vouch: true,
-            core: Config { async_writes: true, ..Config::new(NodeId::from(NonZeroU64::MIN), 1) },
+            core: Config::new(NodeId::from(NonZeroU64::MIN), 1),
         }
     }
 }

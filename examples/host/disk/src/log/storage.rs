@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use raft_core::{InitialState, Storage, StorageError};
-use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
+use raft_proto::{Entries, Index, NodeId, Snapshot, SnapshotMetadata, Term};
 
 use super::reader::LogReader;
 use crate::error::ReadError;
@@ -45,5 +45,14 @@ impl Storage for LogReader {
 
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
         Ok(LogReader::snapshot(self, at_least, to)?)
+    }
+
+    fn snapshot_metadata(
+        &self,
+        at_least: Index,
+        _: NodeId,
+    ) -> Result<Option<SnapshotMetadata>, StorageError> {
+        // Asking for a snapshot would request one.
+        Ok(self.latest_snapshot().map(|it| it.metadata).filter(|it| it.index >= at_least))
     }
 }

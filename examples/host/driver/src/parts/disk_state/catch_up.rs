@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn a_catch_up_is_over_once_that_is_on_disk() {
         let [me, leader] = [1, 2].map(|number| NodeId::new(number).unwrap());
-        let config = Config { async_writes: true, ..Config::new(me, 1) };
+        let config = Config::new(me, 1);
         let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([me, leader])).unwrap();
         let mut catch_up = CatchUp::new(false);
         let mut receive = |node: &mut RawNode<MemoryStorage>, body| {

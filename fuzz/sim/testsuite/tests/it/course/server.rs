@@ -56,10 +56,10 @@ impl Program for Server {
             election_ticks: 6,
             heartbeat_ticks: 2,
             snapshot_retry_ticks: 10,
-            async_writes: true,
             ..Config::new(id, seed)
         };
-        let raft = RawNode::builder(config).start(disk.clone()).map_err(|error| error.to_string())?;
+        let raft = raft_core::repeatable(|| RawNode::builder(config).start(disk.clone()))
+            .map_err(|error| error.to_string())?;
         let conf_state = raft.inspect().conf_state();
         Ok(Server { raft, disk: disk.clone(), conf_state, restored: snapshot, since_snapshot: 0 })
     }
