@@ -11,7 +11,7 @@ use std::error::Error;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
-use raft_core::{Config, MemoryStorage, NodeId, Pending, RawNode};
+use raft_core::{Committed, Config, MemoryStorage, NodeId, Pending, RawNode};
 use slog::{Drain, KV, Key, Level, Logger, OwnedKVList, Record, Serializer};
 
 /// A node, and the names of the clients that wait for it.
@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("== Three nodes bootstrap a cluster");
     for id in ids {
         let config = Config::new(id, RandomState::new().hash_one(id));
-        let builder = RawNode::builder(config).logger(&logger).verify_storage(true);
+        let builder = RawNode::builder(config).logger(&logger);
         servers.insert(id, (builder.start(MemoryStorage::new_cluster(ids))?, Pending::new()));
     }
 
@@ -51,13 +51,26 @@ fn settle(servers: &mut BTreeMap<NodeId, Server>) -> Result<(), Box<dyn Error>> 
             while node.has_ready() {
                 let mut ready = node.ready();
                 println!("    node {}: {ready}", node.id());
+                match ready.storage_error.take() {
+                    Some(error) if error.is_fatal() => return Err(error.into()),
+                    Some(error) => eprintln!("the log can't be read: {error}"),
+                    None => {}
+                }
+                if let Some(loss) = ready.data_loss {
+                    eprintln!("the disk has lost data, which the leader sends again: {loss:?}");
+                }
                 network.extend(ready.messages.drain(..));
                 node.storage_mut().persist(&ready)?;
                 network.extend(ready.persisted_messages.drain(..));
                 pending.on_ready(&ready);
-                for entry in &ready.committed_entries {
-                    if let Some(client) = pending.on_entry(entry.position()) {
-                        println!("    node {}: replies to {client}", node.id());
+                for committed in ready.committed() {
+                    match committed {
+                        Committed::Entry(entry) => {
+                            if let Some(client) = pending.on_entry(entry.position()) {
+                                println!("    node {}: replies to {client}", node.id());
+                            }
+                        }
+                        Committed::Snapshot(_) => return Err("this program has no snapshots".into()),
                     }
                 }
                 node.advance(ready)?;

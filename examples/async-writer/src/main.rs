@@ -206,6 +206,7 @@ impl Host {
         let mut output = Output::default();
         self.server.on_written(written, &mut output)?;
         self.server.work(&mut output)?;
+        output.alarms.iter().for_each(|alarm| eprintln!("{alarm}"));
         network.extend(output.messages);
         for write in output.writes {
             self.writes.send(write)?;

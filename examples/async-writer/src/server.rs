@@ -3,8 +3,8 @@
 use std::error::Error;
 
 use raft_core::{
-    AckError, Bytes, Config, Entry, Index, LogPosition, MemoryStorage, Message, Pending, RawNode, Ready,
-    Snapshot, StartError, StepError, Storage, WriteFailure,
+    AckError, Bytes, Committed, Config, Entry, Index, LogPosition, MemoryStorage, Message, Pending, RawNode,
+    Ready, Snapshot, StartError, StepError, Storage, WriteFailure,
 };
 
 /// The things that the loop leaves to its caller. `C` identifies the request of a client.
@@ -16,6 +16,8 @@ pub struct Output<C> {
     pub writes: Vec<Ready>,
     /// Finished requests, with the indexes of their commands.
     pub results: Vec<(C, Result<Index, WriteFailure>)>,
+    /// Disk faults from which the node recovers by itself, for the operator.
+    pub alarms: Vec<String>,
 }
 
 /// A node and its state machine. Stop it after an error of any method.
@@ -34,9 +36,9 @@ impl<C> Server<C> {
     pub fn start(config: Config, storage: MemoryStorage) -> Result<Server<C>, StartError> {
         let (applied, position) =
             storage.snapshot(Index::ZERO, config.id).as_ref().map(restore).unwrap_or_default();
-        let config = Config { async_writes: true, applied: position.index, ..config };
+        let config = Config { applied: position.index, ..config };
         Ok(Server {
-            node: RawNode::builder(config).verify_storage(true).start(storage)?,
+            node: RawNode::builder(config).start(storage)?,
             applied,
             position,
             pending: Pending::new(),
@@ -66,17 +68,25 @@ impl<C> Server<C> {
     pub fn work(&mut self, output: &mut Output<C>) -> Result<(), Box<dyn Error>> {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
+            match ready.storage_error.take() {
+                Some(error) if error.is_fatal() => return Err(error.into()),
+                Some(error) => output.alarms.push(format!("the log can't be read: {error}")),
+                None => {}
+            }
+            if let Some(loss) = ready.data_loss {
+                output.alarms.push(format!("the disk has lost data, which the leader sends again: {loss:?}"));
+            }
             output.messages.append(&mut ready.messages);
             // The node reads its log from memory, which may be ahead of the disk.
             self.node.storage_mut().persist(&ready)?;
             output.writes.extend(ready.take_write());
             self.pending.on_ready(&ready);
-            if let Some(snapshot) = &ready.snapshot {
-                (self.applied, self.position) = restore(snapshot);
-            }
-            // With `async_writes`, these entries are durable on this node already.
-            for entry in &ready.committed_entries {
-                self.apply(entry, output)?;
+            // The entries are durable on this node already. The state is in memory, so a snapshot needn't be.
+            for committed in ready.committed() {
+                match committed {
+                    Committed::Entry(entry) => self.apply(entry, output)?,
+                    Committed::Snapshot(snapshot) => (self.applied, self.position) = restore(snapshot),
+                }
             }
             if ready.snapshot_needed.is_some() {
                 // It is only for a peer. The log stays complete, so the snapshot needn't be durable.

@@ -5,8 +5,8 @@ use std::mem::take;
 
 use bytes::Bytes;
 use raft_core::{
-    ConfChangeProposal, ConfChangeV2, ConfState, Config, Entry, Index, LogPosition, MemoryStorage, Message,
-    NodeId, Pending, ProposeError, RawNode, ReadMode, Snapshot, StepError, Storage, WriteFailure,
+    Committed, ConfChangeProposal, ConfChangeV2, ConfState, Config, Entry, Index, LogPosition, MemoryStorage,
+    Message, NodeId, Pending, ProposeError, RawNode, ReadMode, Snapshot, StepError, Storage, WriteFailure,
 };
 
 use crate::counter::Counter;
@@ -16,12 +16,16 @@ use crate::log::LogFile;
 /// The most entries that a leader keeps in memory for a follower that lags.
 const MAX_LAG: u64 = 100_000;
 
-/// The way to the peers and the clients. Neither method may block.
+/// The way to the peers, the clients and the operator. No method may block.
 pub trait Network {
     /// Sends a message, or drops it.
     fn send(&self, message: Message);
     /// Replies to the request with this number.
     fn reply(&self, request: u64, reply: Reply);
+    /// Tells the operator of a disk fault from which the node recovers by itself.
+    fn alarm(&self, text: String) {
+        eprintln!("{text}");
+    }
 }
 
 /// The result of a request.
@@ -40,7 +44,7 @@ pub enum Reply {
 pub struct Settings {
     /// Its id.
     pub id: NodeId,
-    /// A new random number at each start.
+    /// The seed of its election timeouts.
     pub seed: u64,
     /// The initial voters, for a file that has data but no record of its members.
     pub voters: Vec<NodeId>,
@@ -101,7 +105,7 @@ impl<F: Files, N: Network> Server<F, N> {
             Ok(snapshot) => (Counter::decode(&snapshot.data)?, snapshot.position()),
             Err(_) => (Counter::default(), LogPosition::ZERO),
         };
-        let config = Config { applied: applied.index, async_writes: true, ..Config::new(id, seed) };
+        let config = Config { applied: applied.index, ..Config::new(id, seed) };
         let (node, saved) = (RawNode::builder(config).start(storage)?, applied.index);
         let (pending, failed_writes, failed_reads) = Default::default();
         Ok(Server {
@@ -158,19 +162,27 @@ impl<F: Files, N: Network> Server<F, N> {
     pub fn work(&mut self) -> Result<(), Box<dyn Error>> {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
-            self.send(&mut ready.messages);
-            // With `async_writes` these entries are durable already, so no client waits for the next sync.
-            self.pending.on_ready(&ready);
-            for entry in &ready.committed_entries {
-                self.apply(entry);
+            match ready.storage_error.take() {
+                Some(error) if error.is_fatal() => return Err(error.into()),
+                Some(error) => self.network.alarm(format!("the log can't be read: {error}")),
+                None => {}
             }
-            self.finish_requests();
+            if let Some(loss) = ready.data_loss {
+                self.network.alarm(format!("the disk has lost data, which the leader sends again: {loss:?}"));
+            }
+            self.send(&mut ready.messages);
             self.log.write(&ready)?;
             self.node.storage_mut().persist(&ready)?;
             self.send(&mut ready.persisted_messages);
-            if let Some(snapshot) = &ready.snapshot {
-                self.counter = Counter::decode(&snapshot.data)?;
-                (self.applied, self.saved) = (snapshot.position(), snapshot.metadata.index);
+            self.pending.on_ready(&ready);
+            for committed in ready.committed() {
+                match committed {
+                    Committed::Entry(entry) => self.apply(entry),
+                    Committed::Snapshot(snapshot) => {
+                        self.counter = Counter::decode(&snapshot.data)?;
+                        (self.applied, self.saved) = (snapshot.position(), snapshot.metadata.index);
+                    }
+                }
             }
             self.node.advance(&ready)?;
             let unsaved = self.applied.index.since(self.saved);

@@ -1,6 +1,6 @@
 //! The event loop.
 
-use raft_core::{Bytes, Config, Entries, Message, Pending, RawNode, ReadMode, Storage, StorageError};
+use raft_core::{Bytes, Committed, Config, Entry, Message, Pending, RawNode, ReadMode, Ready, Storage};
 
 use crate::database::{Database, Result};
 use crate::machine::{self, COUNT, Rows};
@@ -9,12 +9,16 @@ use crate::tables::Tables;
 /// The most entries that a leader keeps for a follower that lags.
 const MAX_LAG: u64 = 1_000_000;
 
-/// The way to the peers and the clients. Neither method may block.
+/// The way to the peers, the clients and the operator. No method may block.
 pub trait Network {
     /// Sends a message, or drops it.
     fn send(&self, message: Message);
     /// Replies to the request with this number.
     fn reply(&self, request: u64, reply: Reply);
+    /// Tells the operator of a disk fault from which the node recovers by itself.
+    fn alarm(&self, text: String) {
+        eprintln!("{text}");
+    }
 }
 
 /// The result of a request.
@@ -42,7 +46,6 @@ impl<D: Database, N: Network> Server<D, N> {
     /// waits for a leader. Compaction leaves `keep` applied entries in the log.
     pub fn start(config: Config, keep: u64, database: D, network: N) -> Result<Self> {
         let tables = Tables::open(database)?;
-        let config = Config { async_writes: true, ..config };
         // The applied index comes from the state. The stored commit index may be higher or lower.
         let node = RawNode::builder(Config { applied: tables.applied()?, ..config }).start(tables)?;
         Ok(Server { node, network, pending: Pending::default(), keep })
@@ -67,15 +70,19 @@ impl<D: Database, N: Network> Server<D, N> {
     pub fn work(&mut self) -> Result<()> {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
-            if let Some(StorageError::Other(error)) = ready.storage_error.take() {
-                return Err(error);
+            match ready.storage_error.take() {
+                Some(error) if error.is_fatal() => return Err(error.into()),
+                Some(error) => self.network.alarm(format!("the log can't be read: {error}")),
+                None => {}
+            }
+            if let Some(loss) = ready.data_loss {
+                self.network.alarm(format!("the disk has lost data, which the leader sends again: {loss:?}"));
             }
             ready.messages.drain(..).for_each(|message| self.network.send(message));
-            // With `async_writes` these entries are durable already, so no client waits for the next sync.
-            self.pending.on_ready(&ready);
-            self.apply(&ready.committed_entries)?;
             self.node.storage_mut().write(&ready)?;
             ready.persisted_messages.drain(..).for_each(|message| self.network.send(message));
+            self.pending.on_ready(&ready);
+            self.apply(&ready)?;
             self.node.advance(&ready)?;
         }
         while let Some((request, failure)) = self.pending.next_failed_write() {
@@ -91,22 +98,35 @@ impl<D: Database, N: Network> Server<D, N> {
         index.filter(|index| *index >= least).map_or(Ok(()), |index| self.node.storage_mut().compact(index))
     }
 
-    fn apply(&mut self, entries: &Entries) -> Result<()> {
-        let Some(last) = entries.last() else { return Ok(()) };
-        let mut changed = Rows::new();
-        for entry in entries {
-            let request = self.pending.on_entry(entry.position());
-            if let Some(command) = entry.data().and_then(open_envelope) {
-                let count = machine::apply(&command, &mut changed, |row| self.node.storage().get(row))?;
-                // The reply needn't wait for the batch, because the entry is committed.
-                request.inspect(|request| self.network.reply(*request, Reply::Count(count)));
-            } else if let Some(change) = entry.payload.as_conf_change() {
-                // All nodes ignore an invalid change.
-                let _ = self.node.apply_conf_change(&change);
+    /// Stores the effects of all committed entries in one batch.
+    fn apply(&mut self, ready: &Ready) -> Result<()> {
+        let (mut changed, mut last) = (Rows::new(), None);
+        for committed in ready.committed() {
+            match committed {
+                Committed::Entry(entry) => {
+                    self.apply_entry(entry, &mut changed)?;
+                    last = Some(entry);
+                }
+                // `Tables::write` has replaced the state, in the batch that replaced the log.
+                Committed::Snapshot(_) => {}
             }
         }
+        let Some(last) = last else { return Ok(()) };
         let members = self.node.inspect().conf_state();
         self.node.storage_mut().apply(changed, last.position(), members)
+    }
+
+    fn apply_entry(&mut self, entry: &Entry, changed: &mut Rows) -> Result<()> {
+        let request = self.pending.on_entry(entry.position());
+        if let Some(command) = entry.data().and_then(open_envelope) {
+            let count = machine::apply(&command, changed, |row| self.node.storage().get(row))?;
+            // The reply needn't wait for the batch, because the entry is committed.
+            request.inspect(|request| self.network.reply(*request, Reply::Count(count)));
+        } else if let Some(change) = entry.payload.as_conf_change() {
+            // All nodes ignore an invalid change.
+            let _ = self.node.apply_conf_change(&change);
+        }
+        Ok(())
     }
 }
 

@@ -6,14 +6,16 @@ use core::error::Error;
 
 use raft_core::bytes::{Bytes, BytesMut};
 use raft_core::proto::wire;
-use raft_core::{Config, MemoryStorage, Message, NodeId, Pending, RawNode};
+use raft_core::{Committed, Config, MemoryStorage, Message, NodeId, Pending, RawNode};
+
+const NO_SNAPSHOTS: &str = "this program has no snapshots: see raft-core's example `four`";
 
 /// Returns how many nodes have applied the command after 100 ticks.
 pub(crate) fn replicate(seed: u64) -> Result<u32, Box<dyn Error>> {
     let ids = || (1..=3).filter_map(NodeId::new);
     // Bootstrap only once. A restart needs the stored log, or `MemoryStorage::joining` if it is lost.
     let start = |id| {
-        let builder = RawNode::builder(Config::new(id, seed)).verify_storage(true);
+        let builder = RawNode::builder(Config::new(id, seed));
         builder.start(MemoryStorage::new_cluster(ids())).map(|node| (node, Pending::<Bytes>::new()))
     };
     let mut nodes = ids().map(start).collect::<Result<Vec<_>, _>>()?;
@@ -36,18 +38,27 @@ pub(crate) fn replicate(seed: u64) -> Result<u32, Box<dyn Error>> {
                 pending.propose(node, command.clone(), command);
             }
             while node.has_ready() {
-                let ready = node.ready();
+                let mut ready = node.ready();
+                // The node recovers from any other error, and from a `data_loss`. A device would log both.
+                if let Some(error) = ready.storage_error.take_if(|error| error.is_fatal()) {
+                    return Err(error.into());
+                }
                 packets.extend(ready.messages.iter().map(encode));
                 node.storage_mut().persist(&ready)?;
                 packets.extend(ready.persisted_messages.iter().map(encode));
-                if ready.snapshot_needed.is_some() || ready.snapshot.is_some() {
-                    return Err("this program has no snapshots: see raft-core's example `four`".into());
+                if ready.snapshot_needed.is_some() {
+                    return Err(NO_SNAPSHOTS.into());
                 }
                 pending.on_ready(&ready);
-                for entry in &ready.committed_entries {
-                    applied += u32::from(entry.data().is_some());
-                    // A device would confirm this command to its client.
-                    let _done = pending.on_entry(entry.position());
+                for committed in ready.committed() {
+                    match committed {
+                        Committed::Entry(entry) => {
+                            applied += u32::from(entry.data().is_some());
+                            // A device would confirm this command to its client.
+                            let _done = pending.on_entry(entry.position());
+                        }
+                        Committed::Snapshot(_) => return Err(NO_SNAPSHOTS.into()),
+                    }
                 }
                 node.advance(ready)?;
             }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use raft_core::{
-    ConfState, Config, Entry, HardState, Index, LogPosition, MemoryStorage, Message, NodeId, Pending,
-    RawNode, Ready, RoleKind, Snapshot, Standing, StepError, Storage, Term,
+    Committed, ConfState, Config, Entry, HardState, Index, LogPosition, MemoryStorage, Message, NodeId,
+    Pending, RawNode, Ready, RoleKind, Snapshot, Standing, StepError, Storage, Term,
 };
 
 use crate::{Answer, Command, FIRST, GroupId, State};
@@ -131,16 +131,24 @@ impl Machine {
         let mut work = Work { answers: std::mem::take(&mut self.answers), ..Work::default() };
         while let Some((&group, replica)) = self.replicas.iter_mut().find(|(_, it)| it.node.has_ready()) {
             let mut ready = replica.node.ready();
+            match ready.storage_error.take() {
+                Some(error) if error.is_fatal() => return Err(error.into()),
+                Some(error) => eprintln!("the log can't be read: {error}"),
+                None => {}
+            }
+            if let Some(loss) = ready.data_loss {
+                eprintln!("the disk has lost data, which the leader sends again: {loss:?}");
+            }
             let messages = ready.messages.drain(..).chain(ready.persisted_messages.drain(..));
             work.messages.extend(messages.map(|message| (group, message)));
             replica.node.storage_mut().persist(&ready)?;
-            if let Some(snapshot) = &ready.snapshot {
-                (replica.state, replica.applied) = decode(snapshot)?;
-            }
             replica.requests.on_ready(&ready);
             let mut splits = Vec::new();
-            for entry in &ready.committed_entries {
-                splits.extend(replica.apply(entry, &mut work.answers)?);
+            for committed in ready.committed() {
+                match committed {
+                    Committed::Entry(entry) => splits.extend(replica.apply(entry, &mut work.answers)?),
+                    Committed::Snapshot(snapshot) => (replica.state, replica.applied) = decode(snapshot)?,
+                }
             }
             replica.node.advance(&ready)?;
             let snapshot_needed = ready.snapshot_needed.is_some();

@@ -1,12 +1,11 @@
-//! The task that drives a node. Its log is in memory, so it applies entries after the write. With a disk, use
-//! the order of "The loop" in raft-core's documentation.
+//! The task that drives a node. Its log is in memory.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use raft_core::{Config, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind};
+use raft_core::{Committed, Config, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind};
 use tokio::sync::mpsc::{Receiver, Sender};
 use tokio::time::MissedTickBehavior;
 
@@ -14,6 +13,8 @@ use crate::COMMANDS;
 
 /// The interval between ticks. An election timeout is 10 to 20 ticks.
 const TICK: Duration = Duration::from_millis(20);
+
+const NO_SNAPSHOTS: &str = "this program has no snapshots: see raft-core's example `four`";
 
 /// A node's id and the commands that the node applied.
 pub(crate) type Applied = (NodeId, Vec<String>);
@@ -33,9 +34,8 @@ impl Node {
         storage: MemoryStorage,
         peers: BTreeMap<NodeId, Sender<Message>>,
     ) -> Result<Node, Box<dyn Error + Send + Sync>> {
-        // Safety depends on a new random seed at each start.
         let config = Config::new(id, RandomState::new().hash_one(id));
-        let raft = RawNode::builder(config).verify_storage(true).start(storage)?;
+        let raft = RawNode::builder(config).start(storage)?;
         Ok(Node { raft, peers, pending: Pending::new(), applied: Vec::new() })
     }
 
@@ -81,6 +81,14 @@ impl Node {
         // 2. Outputs: take one `Ready` after another until there are none left.
         while self.raft.has_ready() {
             let mut ready = self.raft.ready();
+            match ready.storage_error.take() {
+                Some(error) if error.is_fatal() => return Err(error.into()),
+                Some(error) => eprintln!("the log can't be read: {error}"),
+                None => {}
+            }
+            if let Some(loss) = ready.data_loss {
+                eprintln!("the disk has lost data, which the leader sends again: {loss:?}");
+            }
             // 3. Send the messages that needn't wait for the disk.
             self.send(std::mem::take(&mut ready.messages));
             // 4. Store entries and hard state. A real storage syncs its disk here if `must_sync` is set.
@@ -88,16 +96,21 @@ impl Node {
             // 5. Send the messages that had to wait for the disk.
             self.send(std::mem::take(&mut ready.persisted_messages));
             // 6. Apply the committed entries, and reply to their clients.
-            if ready.snapshot_needed.is_some() || ready.snapshot.is_some() {
-                return Err("this program has no snapshots: see raft-core's example `four`".into());
+            if ready.snapshot_needed.is_some() {
+                return Err(NO_SNAPSHOTS.into());
             }
             self.pending.on_ready(&ready);
-            for entry in &ready.committed_entries {
-                if let Some(data) = entry.data() {
-                    self.applied.push(String::from_utf8_lossy(data).into_owned());
-                }
-                if let Some(command) = self.pending.on_entry(entry.position()) {
-                    println!("{command:?} is committed at index {}", entry.index);
+            for committed in ready.committed() {
+                match committed {
+                    Committed::Entry(entry) => {
+                        if let Some(data) = entry.data() {
+                            self.applied.push(String::from_utf8_lossy(data).into_owned());
+                        }
+                        if let Some(command) = self.pending.on_entry(entry.position()) {
+                            println!("{command:?} is committed at index {}", entry.index);
+                        }
+                    }
+                    Committed::Snapshot(_) => return Err(NO_SNAPSHOTS.into()),
                 }
             }
             // 7. Acknowledge the `Ready`: it is durable and applied.

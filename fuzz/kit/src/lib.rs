@@ -8,7 +8,7 @@
 //! ```
 //! use std::error::Error;
 //!
-//! use raft_core::{Bytes, Config, MemoryStorage, RawNode};
+//! use raft_core::{Bytes, Committed, Config, MemoryStorage, RawNode};
 //! use raft_kit::{Command, EventLoop, Input, Io, Reply};
 //!
 //! struct Server {
@@ -53,9 +53,12 @@
 //!             network.append(&mut ready.messages);
 //!             self.node.storage_mut().persist(&ready)?;
 //!             network.append(&mut ready.persisted_messages);
-//!             for entry in &ready.committed_entries {
-//!                 if let Some(data) = entry.data() {
-//!                     self.applied.push(String::from_utf8_lossy(data).into_owned());
+//!             for committed in ready.committed() {
+//!                 match committed {
+//!                     Committed::Entry(entry) => {
+//!                         entry.data().inspect(|command| Self::apply(&mut self.applied, command));
+//!                     }
+//!                     Committed::Snapshot(_) => return Err("this loop has no snapshots".into()),
 //!                 }
 //!             }
 //!             self.node.advance(ready)?;

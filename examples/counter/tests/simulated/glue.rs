@@ -22,6 +22,7 @@ impl Files for Lent {
 #[rustfmt::skip]
 impl Network for Lent {
     fn send(&self, message: Message) { self.0.send(message) }
+    fn alarm(&self, _: String) {}
     fn reply(&self, request: u64, reply: Reply) {
         self.0.reply(request, match reply {
             Reply::Written(count) | Reply::Read(count) => raft_kit::Reply::Value(count.to_string()),

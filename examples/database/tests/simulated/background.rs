@@ -59,7 +59,7 @@ impl<const IS_WRONG: bool> EventLoop for Server<IS_WRONG> {
             }
             Tables::open(database)
         });
-        let config = Config { async_writes: true, ..Config::new(io.id(), io.seed()) };
+        let config = Config::new(io.id(), io.seed());
         let node = RawNode::builder(config).start(tables.map_err(|it| it.to_string())?)?;
         Ok(Server { node, queued: Vec::new(), written: Vec::new(), io })
     }

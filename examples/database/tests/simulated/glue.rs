@@ -40,6 +40,7 @@ impl Database for Lent<Store> {
 #[rustfmt::skip]
 impl Network for Lent<Io> {
     fn send(&self, message: Message) { self.0.send(message) }
+    fn alarm(&self, _: String) {}
     fn reply(&self, request: u64, reply: Reply) {
         self.0.reply(request, match reply {
             Reply::Count(count) => raft_kit::Reply::Value(count.to_string()),
