@@ -1,16 +1,19 @@
 //! Matches proposals and reads to their outcomes. It uses only the public interface of a node.
 
+mod failure;
+
 use alloc::collections::VecDeque;
-use core::fmt;
 
 use bytes::Bytes;
-use raft_proto::{Index, LogPosition, NodeId};
+use raft_proto::{ConfChangeV2, Index, LogPosition};
 
-use crate::error::ProposeError;
+use crate::outcome::{ForwardEnd, ForwardOutcome, Overdue};
 use crate::raw_node::RawNode;
 use crate::ready::Ready;
-use crate::report::{Proposal, ReadError, ReadMode};
+use crate::report::{ConfChangeProposal, Proposal, ReadError, ReadMode};
 use crate::storage::Storage;
+
+pub use failure::WriteFailure;
 
 /// Starts the context of each read, to tell it from the reads that the caller requests directly.
 const READ_TAG: &[u8] = b"\0pnd";
@@ -61,15 +64,21 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// # }
 /// ```
 ///
-/// Every request ends once the node has caught up with a leader, even if the cluster is idle. A node that is
-/// partitioned or removed learns no outcomes, so give clients a timeout, and remove their requests with
-/// [`retain_writes`](Pending::retain_writes) and [`retain_reads`](Pending::retain_reads).
+/// With [`forward_proposals`](crate::Config::forward_proposals), this works
+/// [on any node](crate::guide::network#writes-on-any-node).
+///
+/// No request waits forever. It ends once the node has caught up with a leader, even if the cluster is idle.
+/// If the node is cut off or removed, or no quorum works, the request is [overdue](Overdue) after 10 to 25
+/// election timeouts: a write then ends as unknown, and a read times out. For a shorter timeout of your own,
+/// remove requests with [`retain_writes`](Pending::retain_writes) and [`retain_reads`](Pending::retain_reads).
 #[derive(Clone, Debug)]
 pub struct Pending<W, R = W> {
     /// The last position that is known to be committed.
     decided: LogPosition,
     /// Sorted by index. Writes of several terms can wait for the same index.
     writes: VecDeque<(W, LogPosition)>,
+    /// The writes that wait for a receipt, sorted by the node's number for them.
+    forwarded: VecDeque<(W, u64)>,
     failed_writes: VecDeque<(W, WriteFailure)>,
     last_read: u64,
     /// Sorted by number.
@@ -92,6 +101,7 @@ impl<W, R> Pending<W, R> {
         Pending {
             decided: LogPosition::ZERO,
             writes: VecDeque::new(),
+            forwarded: VecDeque::new(),
             failed_writes: VecDeque::new(),
             last_read: 0,
             unconfirmed: VecDeque::new(),
@@ -103,21 +113,36 @@ impl<W, R> Pending<W, R> {
     /// [Proposes](RawNode::propose) a command. Either [`on_entry`](Pending::on_entry) or
     /// [`next_failed_write`](Pending::next_failed_write) returns `client`, even if the node refuses it.
     pub fn propose<S: Storage>(&mut self, node: &mut RawNode<S>, command: Bytes, client: W) {
-        let failure = match node.propose(command) {
-            Ok(Proposal::Appended { term, last, .. }) => {
-                return self.add_write(LogPosition::new(term, last), client);
+        match node.propose(command) {
+            Ok(Proposal::Appended { term, last, .. }) => self.add_write(LogPosition::new(term, last), client),
+            Ok(Proposal::Forwarded { .. }) => {
+                self.forwarded.push_back((client, node.inspect().last_forward()))
             }
-            Ok(Proposal::Forwarded { to }) => WriteFailure::Forwarded { to },
-            Err(error) => WriteFailure::Refused(error),
-        };
-        self.failed_writes.push_back((client, failure));
+            Err(error) => self.fail_write(client, WriteFailure::Refused(error)),
+        }
     }
 
-    /// Adds a write that a leader has appended at `position`: a command of a batch, a membership change, or a
-    /// command that you forwarded yourself. It fails at once if this node is already past that position.
+    /// [Proposes a membership change](RawNode::propose_conf_change). `client` returns like that of a command.
+    pub fn propose_change<S: Storage>(&mut self, node: &mut RawNode<S>, change: ConfChangeV2, client: W) {
+        match node.propose_conf_change(change) {
+            Ok(ConfChangeProposal::Appended { term, index }) => {
+                self.add_write(LogPosition::new(term, index), client)
+            }
+            Ok(ConfChangeProposal::Forwarded { .. }) => {
+                self.forwarded.push_back((client, node.inspect().last_forward()))
+            }
+            Ok(ConfChangeProposal::Refused { reason, .. }) => {
+                self.fail_write(client, WriteFailure::ChangeRefused(reason))
+            }
+            Err(error) => self.fail_write(client, WriteFailure::Refused(error)),
+        }
+    }
+
+    /// Adds a write that a leader has appended at `position`: a command of a batch, or one that you
+    /// forwarded yourself. It fails at once if this node is already past that position.
     pub fn add_write(&mut self, position: LogPosition, client: W) {
         if let Some(failure) = WriteFailure::of(position, self.decided) {
-            self.failed_writes.push_back((client, failure));
+            self.fail_write(client, failure);
         } else {
             insert_sorted(&mut self.writes, (client, position), |position| position.index);
         }
@@ -138,7 +163,7 @@ impl<W, R> Pending<W, R> {
 
 /// # The node's progress
 impl<W, R> Pending<W, R> {
-    /// Notes the reads and the snapshot of a `Ready`. Call this for each one, before you apply its entries.
+    /// Notes the events and the snapshot of a `Ready`. Call this for each one, before you apply its entries.
     pub fn on_ready(&mut self, ready: &Ready) {
         self.on_reads(ready);
         if let Some(snapshot) = &ready.snapshot {
@@ -146,8 +171,9 @@ impl<W, R> Pending<W, R> {
         }
     }
 
-    /// Notes only the confirmed and dropped reads of a `Ready`. With [`on_snapshot`](Pending::on_snapshot),
-    /// it replaces [`on_ready`](Pending::on_ready) in programs that restore snapshots in the background.
+    /// Notes all of a `Ready` but its snapshot: reads, and forwarded and overdue requests. With
+    /// [`on_snapshot`](Pending::on_snapshot), it replaces [`on_ready`](Pending::on_ready) in programs that
+    /// restore snapshots in the background.
     pub fn on_reads(&mut self, ready: &Ready) {
         for read in &ready.read_states {
             if let Some(client) = self.take_unconfirmed(&read.context) {
@@ -158,6 +184,12 @@ impl<W, R> Pending<W, R> {
             if let Some(client) = self.take_unconfirmed(&read.context) {
                 self.failed_reads.push_back((client, read.reason));
             }
+        }
+        for outcome in &ready.forwards {
+            self.on_forward(outcome);
+        }
+        if let Some(overdue) = &ready.overdue {
+            self.on_overdue(overdue);
         }
     }
 
@@ -181,7 +213,7 @@ impl<W, R> Pending<W, R> {
             if at == position && own.is_none() {
                 own = Some(client);
             } else {
-                self.failed_writes.push_back((client, failure));
+                self.fail_write(client, failure);
             }
         }
         let begins_term = position.term > self.decided.term;
@@ -199,10 +231,48 @@ impl<W, R> Pending<W, R> {
         }
     }
 
+    fn fail_write(&mut self, client: W, failure: WriteFailure) {
+        self.failed_writes.push_back((client, failure));
+    }
+
+    fn on_forward(&mut self, outcome: &ForwardOutcome) {
+        let Some(client) = take_numbered(&mut self.forwarded, outcome.number) else { return };
+        let failure = match outcome.end {
+            // One leader has appended both, so the later entry has committed the earlier.
+            ForwardEnd::Appended { first } if first.term == self.decided.term && first <= self.decided => {
+                WriteFailure::Applied { index: first.index }
+            }
+            ForwardEnd::Appended { first } => return self.add_write(first, client),
+            ForwardEnd::Refused(error) => WriteFailure::Refused(error),
+            ForwardEnd::ChangeRefused(reason) => WriteFailure::ChangeRefused(reason),
+            ForwardEnd::Lost => WriteFailure::Lost,
+            ForwardEnd::Unknown { to } => WriteFailure::Forwarded { to },
+        };
+        self.fail_write(client, failure);
+    }
+
+    #[cold]
+    fn on_overdue(&mut self, overdue: &Overdue) {
+        let Overdue { after, through, unconfirmed_reads } = *overdue;
+        for (client, position) in core::mem::take(&mut self.writes) {
+            if position.index > after && position <= through {
+                self.fail_write(client, WriteFailure::Unknown { index: position.index });
+            } else {
+                self.writes.push_back((client, position));
+            }
+        }
+        let place = |index| self.confirmed.partition_point(|(_, awaited)| *awaited <= index);
+        let late = place(after)..place(after.max(through.index));
+        self.failed_reads.extend(self.confirmed.drain(late).map(|(client, _)| (client, ReadError::TimedOut)));
+        if unconfirmed_reads {
+            self.failed_reads
+                .extend(self.unconfirmed.drain(..).map(|(client, _)| (client, ReadError::TimedOut)));
+        }
+    }
+
     fn take_unconfirmed(&mut self, context: &[u8]) -> Option<R> {
         let number = u64::from_be_bytes(context.strip_prefix(READ_TAG)?.try_into().ok()?);
-        let at = self.unconfirmed.binary_search_by_key(&number, |(_, number)| *number).ok()?;
-        self.unconfirmed.remove(at).map(|(client, _)| client)
+        take_numbered(&mut self.unconfirmed, number)
     }
 }
 
@@ -228,6 +298,7 @@ impl<W, R> Pending<W, R> {
     pub fn retain_writes(&mut self, mut keep: impl FnMut(&mut W) -> bool) {
         self.failed_writes.retain_mut(|(client, _)| keep(client));
         self.writes.retain_mut(|(client, _)| keep(client));
+        self.forwarded.retain_mut(|(client, _)| keep(client));
     }
 
     /// Removes the reads for which `keep` returns false.
@@ -247,12 +318,12 @@ impl<W, R> Pending<W, R> {
 
     /// Returns the number of writes whose clients haven't been returned yet.
     pub fn write_count(&self) -> usize {
-        self.writes.len().saturating_add(self.failed_writes.len())
+        self.writes.len().saturating_add(self.forwarded.len()).saturating_add(self.failed_writes.len())
     }
 
     /// Iterates over the clients of writes that haven't been returned yet.
     pub fn writes(&self) -> impl Iterator<Item = &W> {
-        clients(&self.failed_writes).chain(clients(&self.writes))
+        clients(&self.failed_writes).chain(clients(&self.writes)).chain(clients(&self.forwarded))
     }
 
     /// Iterates over the clients of reads that haven't been returned yet.
@@ -274,6 +345,7 @@ impl<W, R> Pending<W, R> {
     /// Frees unused memory, like [`RawNode::shrink_to_fit`].
     pub fn shrink_to_fit(&mut self) {
         self.writes.shrink_to_fit();
+        self.forwarded.shrink_to_fit();
         self.failed_writes.shrink_to_fit();
         self.unconfirmed.shrink_to_fit();
         self.confirmed.shrink_to_fit();
@@ -289,6 +361,12 @@ fn clients<C, T>(queue: &VecDeque<(C, T)>) -> impl Iterator<Item = &C> {
     queue.iter().map(|(client, _)| client)
 }
 
+/// Removes a request from a queue that is sorted by number, and returns its client.
+fn take_numbered<C>(queue: &mut VecDeque<(C, u64)>, number: u64) -> Option<C> {
+    let at = queue.binary_search_by_key(&number, |(_, number)| *number).ok()?;
+    queue.remove(at).map(|(client, _)| client)
+}
+
 /// Inserts a request after all those with the same or a lower index. That is nearly always the end.
 fn insert_sorted<C, T>(queue: &mut VecDeque<(C, T)>, request: (C, T), index: impl Fn(&T) -> Index) {
     let is_earlier = |(_, other): &(C, T)| index(other) <= index(&request.1);
@@ -298,68 +376,3 @@ fn insert_sorted<C, T>(queue: &mut VecDeque<(C, T)>, request: (C, T), index: imp
         queue.insert(queue.partition_point(is_earlier), request);
     }
 }
-
-/// The reason why a write of [`Pending`] ended without a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum WriteFailure {
-    /// The node refused the proposal. The command will never be applied.
-    Refused(ProposeError),
-    /// Another leader's entries were committed instead. The command will never be applied.
-    Superseded {
-        /// The index at which the command was appended.
-        index: Index,
-        /// The committed entry that rules it out.
-        by: LogPosition,
-    },
-    /// The node is past the command's index, usually because of a snapshot. It may have been applied.
-    Unknown {
-        /// The index at which the command was appended.
-        index: Index,
-    },
-    /// The node [forwarded](crate::Config::forward_proposals) the proposal, so its position isn't known. The
-    /// command may be applied.
-    Forwarded {
-        /// The leader.
-        to: NodeId,
-    },
-}
-
-impl WriteFailure {
-    /// Returns whether the command will never be applied, so that proposing it again can't apply it twice.
-    pub fn can_retry(&self) -> bool {
-        matches!(self, WriteFailure::Refused(_) | WriteFailure::Superseded { .. })
-    }
-
-    /// Returns the outcome of a write that still waits after the entry at `committed`, or `None` if its entry
-    /// can follow. This relies on terms never decreasing along the log.
-    #[inline]
-    fn of(write: LogPosition, committed: LogPosition) -> Option<WriteFailure> {
-        let LogPosition { term, index } = write;
-        if (term < committed.term && index >= committed.index)
-            || (term > committed.term && index <= committed.index)
-        {
-            return Some(WriteFailure::Superseded { index, by: committed });
-        }
-        (index <= committed.index).then_some(WriteFailure::Unknown { index })
-    }
-}
-
-impl fmt::Display for WriteFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            WriteFailure::Refused(error) => error.fmt(f),
-            WriteFailure::Superseded { index, .. } => {
-                write!(f, "the write at index {index} was lost in a leader change: try again")
-            }
-            WriteFailure::Unknown { index } => {
-                write!(f, "this node missed the outcome of the write at index {index}: it may be applied")
-            }
-            WriteFailure::Forwarded { to } => {
-                write!(f, "the write was forwarded to node {to}, which reports no outcome: it may be applied")
-            }
-        }
-    }
-}
-
-impl core::error::Error for WriteFailure {}

@@ -7,7 +7,7 @@
 //!
 //! * Plain Rust types, with a variant of [`Body`] for each of Raft's messages. They rule out many invalid
 //!   values: an absent node is `None` rather than zero, and a membership change is already decoded.
-//!   raft-core's own additions to the protocol travel in the context fields of these messages.
+//!   Except for tickets and receipts, raft-core's additions travel in the contexts of these messages.
 //! * With the feature `wire`, their protobuf encoding. It is compatible with etcd's `raftpb`, so raft-core
 //!   and etcd nodes can form a mixed cluster.
 //!
@@ -42,7 +42,7 @@ pub use entry::{Entry, EntryKind, Payload};
 pub use ids::{Index, LogPosition, NodeId, Term, ZeroNodeId};
 pub use message::{
     AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, InstallSnapshot, Message, Propose,
-    ReadIndex, ReadIndexReply, RequestVote, TransferLeader, VoteReply,
+    ReadIndex, ReadIndexReply, Receipt, RequestVote, Ticket, TransferLeader, VoteReply,
 };
 pub use snapshot::{Snapshot, SnapshotMetadata};
 pub use state::{ConfState, HardState};

@@ -25,7 +25,7 @@ pub struct Message {
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
-    /// Proposals that a follower forwards to the leader.
+    /// Proposals that a follower forwards to the leader, without a reply.
     Propose(Propose),
     /// AppendEntries (§5.3).
     AppendEntries(AppendEntries),
@@ -53,6 +53,10 @@ pub enum Body {
     ReadIndex(ReadIndex),
     /// The reply to a request for a read index.
     ReadIndexReply(ReadIndexReply),
+    /// Proposals that a follower forwards to the leader of one term, which replies with a receipt.
+    Ticket(Ticket),
+    /// The reply to a ticket.
+    Receipt(Receipt),
 }
 
 impl Body {
@@ -73,6 +77,8 @@ impl Body {
             Body::TimeoutNow => "TimeoutNow",
             Body::ReadIndex(_) => "ReadIndex",
             Body::ReadIndexReply(_) => "ReadIndexReply",
+            Body::Ticket(_) => "Ticket",
+            Body::Receipt(_) => "Receipt",
         }
     }
 }
@@ -82,6 +88,36 @@ impl Body {
 pub struct Propose {
     /// The proposed entries.
     pub entries: Entries,
+}
+
+/// Proposals on which only the leader of the message's term acts, and only once.
+///
+/// On the wire, a ticket and a [`Receipt`] are replies to a heartbeat. So a node that knows neither appends
+/// nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Ticket {
+    /// The number that tells this run of the sender from all others.
+    pub incarnation: u64,
+    /// The number of the ticket within that run, counted from one.
+    pub number: u64,
+    /// The lowest number for which the sender still waits. The leader may forget all earlier tickets.
+    pub floor: u64,
+    /// The proposed entries, whose terms and indexes are zero. Without any, the ticket is an inquiry: the
+    /// leader repeats its receipt, or rules the proposals out if they haven't arrived.
+    pub entries: Entries,
+}
+
+/// What the leader of the message's term has done with a [`Ticket`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Receipt {
+    /// The ticket's incarnation.
+    pub incarnation: u64,
+    /// The ticket's number. Zero tells the receiver that this leader takes its tickets.
+    pub number: u64,
+    /// Zero if the proposals are appended. Otherwise they never will be, and this is the code of the reason.
+    pub refusal: u64,
+    /// The index of the first appended entry, or a number that belongs to the reason.
+    pub value: u64,
 }
 
 /// AppendEntries (§5.3).

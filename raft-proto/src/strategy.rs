@@ -31,7 +31,7 @@ use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
     ConfChangeTransition, ConfChangeV2, ConfState, Entries, Entry, HardState, Heartbeat, HeartbeatReply,
     Index, InstallSnapshot, LogPosition, Message, NodeId, Payload, Propose, ReadIndex, ReadIndexReply,
-    RequestVote, Snapshot, SnapshotMetadata, Term, TransferLeader, VoteReply,
+    Receipt, RequestVote, Snapshot, SnapshotMetadata, Term, Ticket, TransferLeader, VoteReply,
 };
 
 /// Numbers of every varint length, up to the limit.
@@ -248,6 +248,10 @@ pub fn body() -> impl Strategy<Value = Body> {
         context,
         index,
     });
+    let ticket = (any::<[u64; 3]>(), proposals())
+        .prop_map(|([incarnation, number, floor], entries)| Ticket { incarnation, number, floor, entries });
+    let receipt = (any::<u64>(), number(), number(), number())
+        .prop_map(|(incarnation, number, refusal, value)| Receipt { incarnation, number, refusal, value });
     prop_oneof![
         proposals().prop_map(|entries| Body::Propose(Propose { entries })),
         append.prop_map(Body::AppendEntries),
@@ -263,6 +267,8 @@ pub fn body() -> impl Strategy<Value = Body> {
         Just(Body::TimeoutNow),
         read.prop_map(Body::ReadIndex),
         read_reply.prop_map(Body::ReadIndexReply),
+        ticket.prop_map(Body::Ticket),
+        receipt.prop_map(Body::Receipt),
     ]
 }
 
@@ -283,7 +289,9 @@ pub fn message() -> impl Strategy<Value = Message> {
             | Body::Heartbeat(_)
             | Body::HeartbeatReply(_)
             | Body::TimeoutNow
-            | Body::ReadIndexReply(_) => (from, needed),
+            | Body::ReadIndexReply(_)
+            | Body::Ticket(_)
+            | Body::Receipt(_) => (from, needed),
         };
         Message { from, to, term, body }
     })

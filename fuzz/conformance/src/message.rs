@@ -74,7 +74,7 @@ pub(super) fn type_name(body: &Body) -> &'static str {
         Body::PreVoteReply(_) => "MsgPreVoteResp",
         Body::InstallSnapshot(_) => "MsgSnap",
         Body::Heartbeat(_) => "MsgHeartbeat",
-        Body::HeartbeatReply(_) => "MsgHeartbeatResp",
+        Body::HeartbeatReply(_) | Body::Ticket(_) | Body::Receipt(_) => "MsgHeartbeatResp",
         Body::TransferLeader(_) => "MsgTransferLeader",
         Body::TimeoutNow => "MsgTimeoutNow",
         Body::ReadIndex(_) => "MsgReadIndex",

@@ -195,7 +195,7 @@ pub(super) fn message(message: &Message, indent: &str) -> String {
         }
         Body::InstallSnapshot(install) => fields.snapshot = Some(&install.snapshot),
         Body::Heartbeat(heartbeat) => fields.commit = heartbeat.commit.get(),
-        Body::HeartbeatReply(_) | Body::TimeoutNow => {}
+        Body::HeartbeatReply(_) | Body::TimeoutNow | Body::Ticket(_) | Body::Receipt(_) => {}
         Body::TransferLeader(transfer) => from = transfer.transferee,
         Body::ReadIndex(read) => {
             held = context_entry(&read.context);

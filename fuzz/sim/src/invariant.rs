@@ -125,6 +125,8 @@ invariants! {
     // Clients
     Linearizability, "Linearizability":
         "each command takes effect once, and a read sees everything that any client knew before it";
+    TrueOutcome, "True Outcome":
+        "a ticket is appended at most once, and its proposal gets one outcome that agrees with the committed log";
     LeaseExclusivity, "Lease Exclusivity":
         "at most one node holds a lease, and no leader of a later term is elected and no other node commits meanwhile";
     PreVotePurity, "Pre-Vote Purity":

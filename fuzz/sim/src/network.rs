@@ -48,13 +48,15 @@ kinds! {
     ReadIndexReply(Body::ReadIndexReply(_)) = "read-reply",
     TransferLeader(Body::TransferLeader(_)) = "transfer",
     TimeoutNow(Body::TimeoutNow) = "timeout-now",
+    Ticket(Body::Ticket(_)) = "ticket",
+    Receipt(Body::Receipt(_)) = "receipt",
 }
 
 impl Kind {
     /// Returns whether such a message answers another one.
     pub fn is_reply(self) -> bool {
-        use Kind::{AppendReply, HeartbeatReply, PreVoteReply, ReadIndexReply, VoteReply};
-        matches!(self, AppendReply | HeartbeatReply | VoteReply | PreVoteReply | ReadIndexReply)
+        use Kind::{AppendReply, HeartbeatReply, PreVoteReply, ReadIndexReply, Receipt, VoteReply};
+        matches!(self, AppendReply | HeartbeatReply | VoteReply | PreVoteReply | ReadIndexReply | Receipt)
     }
 }
 

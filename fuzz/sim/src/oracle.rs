@@ -7,6 +7,7 @@ mod configurations;
 mod cursors;
 mod elections;
 mod flow;
+mod forwards;
 mod history;
 mod leases;
 mod logs;
@@ -128,6 +129,7 @@ pub struct Oracle {
     proof: Option<proof::Proof>,
     outcomes: outcomes::Outcomes,
     flow: flow::Flow,
+    forwards: forwards::Forwards,
     precommits: precommits::Precommits,
     logs: Vec<LogModel>,
     seen: Vec<Seen>,
@@ -154,6 +156,7 @@ impl Oracle {
             proof: Some(proof::Proof::new(nodes, (LogPosition::new(base.1.term, base.0), members))),
             outcomes: outcomes::Outcomes::default(),
             flow: flow::Flow::new(nodes),
+            forwards: forwards::Forwards::new(nodes),
             precommits: precommits::Precommits::new(nodes),
             logs: vec![LogModel::default(); nodes],
             seen: vec![Seen::default(); nodes],
@@ -237,6 +240,7 @@ impl Oracle {
         self.seen[cx.at] = Seen::of(raw);
         self.elections.on_start(cx.at);
         self.flow.on_start(cx.at);
+        self.forwards.on_start(cx.at);
         let node = cx.node();
         let is_refounded =
             node.disks > 0 && node.disk.last().is_zero() && !node.machine.conf_state.voters.is_empty();
@@ -271,6 +275,7 @@ impl Oracle {
     pub fn on_tick<P: Parts>(&mut self, cx: &Context<P>) {
         self.elections.on_tick(cx.at);
         self.flow.on_tick(cx.at);
+        self.forwards.on_tick(cx.at);
     }
 
     /// Records the state before the core handles a message.
@@ -301,6 +306,7 @@ impl Oracle {
         }
         self.flow.on_arrival(cx.at, raw.term(), message);
         self.precommits.on_arrival(cx, message);
+        self.forwards.on_arrival(raw, message);
         if summary.kind == Kind::TransferLeader {
             self.on_transfer_asked(cx.at);
         }
@@ -340,7 +346,9 @@ impl Oracle {
         }
         let late = summary.kind == Kind::TimeoutNow && raw.role() != RoleKind::Candidate;
         cx.coverage.hit_if(late, Mark::TimeoutNowLate);
-        if summary.kind == Kind::Propose && result.is_ok() && raw.role() == RoleKind::Leader {
+        let took_ticket = self.forwards.on_stepped(cx, raw)?;
+        if (took_ticket || summary.kind == Kind::Propose) && result.is_ok() && raw.role() == RoleKind::Leader
+        {
             self.flow.check_admission(raw, 0)?;
         }
         if summary.kind == Kind::AppendReply && raw.role() == RoleKind::Leader {
@@ -387,6 +395,7 @@ impl Oracle {
                 commits::check_count(cx, raw, &self.logs[cx.at])?;
             }
             commits::on_new(cx, raw, before.hard.commit, &mut self.history, &self.logs)?;
+            self.forwards.check_commits(&self.history)?;
         } else if now.hard.commit > before.hard.commit && cause == Cause::Message(Kind::VoteReply) {
             cx.hit(Mark::CommitLearned);
         }
@@ -399,6 +408,7 @@ impl Oracle {
     /// Returns the first violation.
     pub fn on_ready<P: Parts>(&mut self, cx: &Context<P>, ready: &Ready) -> Check {
         losses::check_ready(cx, ready)?;
+        self.forwards.on_ready(cx, ready, &self.history)?;
         if let Some(read) = ready.read_states.iter().find(|read| read.index > self.history.last_committed()) {
             let what =
                 format!("node {} confirms a read at the uncommitted index {}", cx.node().id, read.index);
@@ -482,7 +492,9 @@ impl Oracle {
             }
             Body::PreVote(_) => self.elections.on_pre_vote_sent(cx.at, message.to),
             Body::TimeoutNow => self.flow.on_timeout_now(raw, message.to)?,
+            Body::Ticket(ticket) => self.forwards.on_ticket_sent(cx.at, ticket),
             Body::Propose(_)
+            | Body::Receipt(_)
             | Body::RequestVote(_)
             | Body::RequestVoteReply(_)
             | Body::PreVoteReply(_)
@@ -584,6 +596,7 @@ impl Oracle {
             }
         }
         self.flow.check_sent(cx)?;
+        self.forwards.check_ended(cx, raw)?;
         leases::check(cx)
     }
 

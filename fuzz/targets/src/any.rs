@@ -9,7 +9,8 @@ use raft_core::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
     ConfChangeTransition, ConfChangeV2, ConfState, Entries, Entry, HardState, Heartbeat, HeartbeatReply,
     Index, InstallSnapshot, LogPosition, Message, NodeId, Payload, Propose, RawNode, ReadIndex,
-    ReadIndexReply, RequestVote, Snapshot, SnapshotMetadata, Storage, Term, TransferLeader, VoteReply,
+    ReadIndexReply, Receipt, RequestVote, Snapshot, SnapshotMetadata, Storage, Term, Ticket, TransferLeader,
+    VoteReply,
 };
 
 use super::dice::Dice;
@@ -20,6 +21,10 @@ pub(super) struct Near {
     pub(super) term: u64,
     pub(super) last: u64,
     pub(super) commit: u64,
+    /// The number of its last forwarded proposal.
+    pub(super) forward: u64,
+    /// Zero unless it is known from a greeting.
+    pub(super) incarnation: u64,
 }
 
 impl Near {
@@ -28,6 +33,8 @@ impl Near {
             term: node.term().get(),
             last: node.inspect().last_index().get(),
             commit: node.commit_index().get(),
+            forward: node.inspect().last_forward(),
+            incarnation: 0,
         }
     }
 }
@@ -195,9 +202,35 @@ fn append_entries_reply(dice: &mut Dice, near: Near) -> AppendEntriesReply {
     }
 }
 
+/// Returns a proposal, a ticket, a receipt, a greeting or its echo.
+fn forwarding(dice: &mut Dice, near: Near) -> Body {
+    let proposals = |dice: &mut Dice| dice.list(3, |dice| proposal(dice, near)).into();
+    let greeting = |incarnation: u64| [*b"\xffRAFTTKT", incarnation.to_be_bytes(), [0; 8]].concat().into();
+    match dice.below(8) {
+        0 => Body::Propose(Propose { entries: proposals(dice) }),
+        1..4 => Body::Ticket(Ticket {
+            incarnation: dice.below(2),
+            number: number(dice, 3),
+            floor: number(dice, 2),
+            entries: proposals(dice),
+        }),
+        4 | 5 => Body::Receipt(Receipt {
+            incarnation: near.incarnation,
+            number: number(dice, near.forward),
+            refusal: number(dice, 0),
+            value: index(dice, near).get(),
+        }),
+        6 => Body::ReadIndex(ReadIndex { context: greeting(dice.below(2)), ..ReadIndex::default() }),
+        _ => Body::ReadIndexReply(ReadIndexReply {
+            context: greeting(near.incarnation),
+            ..ReadIndexReply::default()
+        }),
+    }
+}
+
 pub(super) fn body(dice: &mut Dice, near: Near) -> Body {
     match dice.below(16) {
-        0 => Body::Propose(Propose { entries: dice.list(3, |dice| proposal(dice, near)).into() }),
+        0 => forwarding(dice, near),
         1..4 => {
             let prev = position(dice, near);
             let entries = entries(dice, near, prev);

@@ -40,7 +40,7 @@ pub fn any_calls(data: &[u8]) {
     let Ok(raw) = raft_core::repeatable(|| builder.start(disk)) else { return };
     let mut node = Watched::new(raw, Default::default());
     while !dice.is_spent() {
-        any_call(&mut dice, Near::of(node.node()), node.node().id())(&mut node);
+        any_call(&mut dice, node.near(), node.node().id())(&mut node);
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn any_disk(dice: &mut Dice) -> MemoryStorage {
     if dice.one_in(2) {
         return disk;
     }
-    let near = Near { term: 1, last: 1, commit: 1 };
+    let near = Near { term: 1, last: 1, commit: 1, ..Near::default() };
     if dice.one_in(4) {
         // An empty storage accepts any snapshot.
         let _ = disk.apply_snapshot(any::snapshot(dice, near));
@@ -71,7 +71,7 @@ pub(super) fn any_disk(dice: &mut Dice) -> MemoryStorage {
 pub(super) fn any_config(dice: &mut Dice) -> Config {
     let mut config = Config::new(any::node(dice), 0);
     if dice.one_in(4) {
-        config.applied = any::index(dice, Near { term: 1, last: 3, commit: 1 });
+        config.applied = any::index(dice, Near { term: 1, last: 3, commit: 1, ..Near::default() });
     }
     config.election_ticks = dice.pick(&[3, 10, 2, 0]);
     config.async_writes = dice.one_in(2);
@@ -98,6 +98,7 @@ fn change_config(dice: &mut Dice) -> Box<dyn FnOnce(&mut Config)> {
         7 => Box::new(move |config| config.max_inflight_bytes = small),
         8 => Box::new(move |config| config.max_committed_bytes = small),
         9 => Box::new(move |config| config.max_uncommitted_bytes = small),
+        10 if any.is_multiple_of(3) => Box::new(move |config| config.commit_on_followers = flag),
         10 => Box::new(move |config| config.forward_proposals = flag),
         11 => Box::new(move |config| config.disable_conf_change_validation = flag),
         12 => Box::new(move |config| config.step_down_on_removal = flag),

@@ -28,7 +28,7 @@ pub fn lying_storage(data: &[u8]) {
     };
     let mut node = Watched::new(raw, Default::default());
     while !dice.borrow().is_spent() {
-        let (near, id) = (Near::of(node.node()), node.node().id());
+        let (near, id) = (node.near(), node.node().id());
         let call = any_call(&mut dice.borrow_mut(), near, id);
         call(&mut node);
     }
@@ -71,7 +71,12 @@ impl LyingStorage<'_> {
 
     fn near(&self) -> Near {
         let last = self.disk.last_index().unwrap_or_default().get();
-        Near { term: self.disk.hard_state().term.get(), last, commit: self.disk.hard_state().commit.get() }
+        Near {
+            term: self.disk.hard_state().term.get(),
+            last,
+            commit: self.disk.hard_state().commit.get(),
+            ..Near::default()
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use raft_core::{
     NodeId, RawNode, VoteReply,
 };
 
-use super::any::{self, Near};
+use super::any;
 use super::calls::any_call;
 use super::dice::Dice;
 use super::watched::Watched;
@@ -17,7 +17,7 @@ pub fn step_any(data: &[u8]) {
     let mut dice = Dice::new(data);
     let mut node = Watched::new(honest_node(&mut dice, data.len().is_multiple_of(2)), VecDeque::new());
     while !dice.is_spent() {
-        let (near, id) = (Near::of(node.node()), node.node().id());
+        let (near, id) = (node.near(), node.node().id());
         if dice.one_in(3) {
             any_call(&mut dice, near, id)(&mut node);
         } else {
@@ -33,6 +33,7 @@ fn honest_node(dice: &mut Dice, commit_on_followers: bool) -> RawNode<MemoryStor
     let mut config = Config::new(id(1), dice.number());
     config.pre_vote = dice.one_in(2);
     config.async_writes = dice.one_in(2);
+    config.forward_proposals = !config.seed.is_multiple_of(4);
     let storage = MemoryStorage::new_cluster([1, 2, 3].map(id));
     let builder = RawNode::builder(config).commit_on_followers(commit_on_followers);
     let mut node = raft_core::repeatable(|| builder.start(storage)).expect("the settings are valid");

@@ -1,11 +1,12 @@
 //! A node that is checked after each call.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hasher};
 
-use raft_core::{ConfChangeError, ConfChangeV2, Index, RawNode, Ready, Storage};
+use raft_core::{Body, ConfChangeError, ConfChangeV2, Index, RawNode, Ready, Storage};
 
+use super::any::Near;
 use super::wire::must_travel;
 
 /// A node with the `Ready`s that aren't acknowledged yet. Checks the node after each call.
@@ -16,6 +17,10 @@ pub(super) struct Watched<S> {
     /// The last entry that was delivered to be applied, if it is known.
     delivered: Option<Index>,
     number: u64,
+    /// The incarnation in the node's last greeting.
+    incarnation: u64,
+    /// The forwarded proposals that have an outcome.
+    ended: BTreeSet<u64>,
     /// An acknowledged `Ready`, whose buffers can be reused.
     pub(super) done: Option<Ready>,
 }
@@ -24,13 +29,25 @@ impl<S: Storage + Clone + Debug> Watched<S> {
     /// Takes over a node. `out` are the `Ready`s that aren't acknowledged yet.
     pub(super) fn new(node: RawNode<S>, out: VecDeque<Ready>) -> Watched<S> {
         let number = out.back().map_or(0, |ready| ready.number);
-        let watched = Watched { node, out, delivered: None, number, done: None };
+        let watched = Watched {
+            node,
+            out,
+            delivered: None,
+            number,
+            incarnation: 0,
+            ended: BTreeSet::new(),
+            done: None,
+        };
         watched.check();
         watched
     }
 
     pub(super) fn node(&self) -> &RawNode<S> {
         &self.node
+    }
+
+    pub(super) fn near(&self) -> Near {
+        Near { incarnation: self.incarnation, ..Near::of(&self.node) }
     }
 
     /// The storage belongs to the caller, which may change it arbitrarily.
@@ -106,8 +123,8 @@ impl<S: Storage + Clone + Debug> Watched<S> {
         assert_eq!(due, !self.node.clone().ready().is_empty(), "has_ready() and ready() disagree");
     }
 
-    /// Checks that no committed entry is repeated or skipped, that the entries to write are consecutive, and
-    /// that each message can be encoded.
+    /// Checks that no committed entry is repeated or skipped, that the entries to write are consecutive,
+    /// that no forwarded proposal has two outcomes, and that each message can be encoded.
     fn check_ready(&mut self, ready: &Ready) {
         assert!(ready.number > self.number, "the numbers of the `Ready`s increase");
         if let Some(snapshot) = &ready.snapshot {
@@ -123,10 +140,20 @@ impl<S: Storage + Clone + Debug> Watched<S> {
             assert_eq!(next.index, entry.index.next(), "entries to write are consecutive");
             assert!(next.term >= entry.term, "terms never decrease");
         }
+        for outcome in &ready.forwards {
+            let exists = (1..=self.node.inspect().last_forward()).contains(&outcome.number);
+            assert!(exists && self.ended.insert(outcome.number), "no proposal waits for {outcome:?}");
+        }
         let id = self.node.id();
         for message in ready.messages.iter().chain(&ready.persisted_messages) {
             assert!(message.to != id, "the node sends a message to itself: {message:?}");
             must_travel(message);
+            if let Body::ReadIndex(read) = &message.body
+                && let Some(word) = read.context.strip_prefix(b"\xffRAFTTKT").and_then(<[u8]>::first_chunk)
+                && message.from == id
+            {
+                self.incarnation = u64::from_be_bytes(*word);
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use raft_core::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeV2, ConfState, Entry, HardState, Index,
-    LogPosition, Message, Payload, Propose, Snapshot, Term,
+    LogPosition, Message, Payload, Propose, Snapshot, Term, Ticket,
 };
 use raft_driver::node::Datagram;
 use raft_proto::wire::{self, DecodeError};
@@ -73,8 +73,9 @@ fn any_bytes(kind: u8, bytes: Bytes) {
 
 /// Checks the sizes that a batch stores, because the decoder doesn't compute them from the decoded entries.
 fn sizes_are_correct(message: &Message) {
-    if let Body::AppendEntries(AppendEntries { entries, .. }) | Body::Propose(Propose { entries }) =
-        &message.body
+    if let Body::AppendEntries(AppendEntries { entries, .. })
+    | Body::Propose(Propose { entries })
+    | Body::Ticket(Ticket { entries, .. }) = &message.body
     {
         assert_eq!(entries.encoded_len(), entries.iter().map(Entry::encoded_len).sum::<u64>());
         assert_eq!(entries.payload_len(), entries.iter().map(|entry| entry.payload.len()).sum::<u64>());
@@ -114,7 +115,7 @@ fn round_trips<T: PartialEq + Debug>(value: &T, codec: Codec<T>) -> Bytes {
 }
 
 fn any_value(kind: u8, dice: &mut Dice) {
-    let near = Near { term: 5, last: 130, commit: 1 << 20 };
+    let near = Near { term: 5, last: 130, commit: 1 << 20, ..Near::default() };
     match kind % 7 {
         0 => {
             let mut entry = any::entry(dice, near);
@@ -193,7 +194,9 @@ fn as_it_travels(message: &Message) -> Message {
         Body::AppendEntriesReply(reply @ AppendEntriesReply::SnapshotWanted { at_least: Index::ZERO }) => {
             *reply = AppendEntriesReply::Rejected { rejected: Index::ZERO, hint: LogPosition::ZERO };
         }
-        Body::Propose(propose) => propose.entries = propose.entries.iter().map(of_a_client).collect(),
+        Body::Propose(Propose { entries }) | Body::Ticket(Ticket { entries, .. }) => {
+            *entries = entries.iter().map(of_a_client).collect();
+        }
         _ => {}
     }
     message

@@ -4,7 +4,7 @@
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
 //! [`Unreadable`]: crate::StorageError::Unreadable
-//! [`commit_on_followers`]: crate::NodeBuilder::commit_on_followers
+//! [`commit_on_followers`]: crate::Config::commit_on_followers
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`fuzz/proof`]: crate::guide#files-in-the-repository
 //! [`max_apply_ahead`]: crate::Config::max_apply_ahead

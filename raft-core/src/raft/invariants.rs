@@ -56,6 +56,11 @@ pub enum Violation {
     LeaderWithoutOwnVote,
     /// The leader doesn't track the progress of exactly the members.
     ProgressIsNotOfMembers,
+    /// The leader has precommitted an index beyond its log.
+    PrecommitBeyondLog,
+    /// The leader answers reads at once, as the only voter or under a lease, but has precommitted an index that
+    /// it hasn't committed.
+    ReadsBehindPrecommit,
 }
 
 impl fmt::Display for Violation {
@@ -82,6 +87,12 @@ impl fmt::Display for Violation {
             }
             Violation::LeaderWithoutOwnVote => f.write_str("the leader didn't vote for itself"),
             Violation::ProgressIsNotOfMembers => f.write_str("the progress table doesn't match the members"),
+            Violation::PrecommitBeyondLog => {
+                f.write_str("the leader has precommitted an index beyond its log")
+            }
+            Violation::ReadsBehindPrecommit => {
+                f.write_str("the leader answers reads at once, but a precommit exceeds its commit index")
+            }
         }
     }
 }
@@ -108,6 +119,13 @@ pub(crate) fn check<S: Storage>(raft: &Raft<S>) -> Result<(), Violation> {
     }
     if !leader.progress.iter().map(|(id, _)| id).eq(common.membership.members()) {
         return Err(Violation::ProgressIsNotOfMembers);
+    }
+    if leader.precommitted() > last {
+        return Err(Violation::PrecommitBeyondLog);
+    }
+    let answers_at_once = common.membership.voters().is_only(common.id()) || leader.holds_lease(common);
+    if answers_at_once && leader.precommitted() > commit {
+        return Err(Violation::ReadsBehindPrecommit);
     }
     for (peer, progress) in leader.progress.iter() {
         if progress.match_index() >= progress.next_index() {

@@ -34,6 +34,8 @@ impl MessageKind {
             Body::RequestVote(_) => MessageKind { waits_for_disk: true, ..REQUEST },
             Body::Propose(_) | Body::ReadIndex(_) => MessageKind { has_term: false, ..REQUEST },
             Body::PreVote(_) | Body::TransferLeader(_) | Body::TimeoutNow => REQUEST,
+            // A removed node gets its refusal, and a node that lags may not know its leader as a member.
+            Body::Ticket(_) | Body::Receipt(_) => REQUEST,
         }
     }
 }

@@ -8,6 +8,7 @@ use raft_proto::{Index, Message, NodeId};
 
 use super::message_kind::MessageKind;
 use super::self_acks::SelfAcks;
+use crate::outcome::{ForwardOutcome, Overdue};
 use crate::report::{DataLoss, DroppedRead, ReadState, TransferEnd, TransferOutcome};
 
 /// Everything that waits for the next `Ready`.
@@ -29,6 +30,8 @@ pub(crate) struct Events {
     pub(crate) read_states: Vec<ReadState>,
     pub(crate) dropped_reads: Vec<DroppedRead>,
     pub(crate) transfers: Vec<TransferOutcome>,
+    pub(crate) forwards: Vec<ForwardOutcome>,
+    pub(crate) overdue: Option<Overdue>,
     pub(crate) data_loss: Option<DataLoss>,
     pub(crate) snapshot_needed: Option<Index>,
     /// A description of the entries that a peer needs and that can't be read.
@@ -38,13 +41,18 @@ pub(crate) struct Events {
 impl Events {
     /// Returns whether there are buffers to reuse. A node that had such events will have more of them.
     pub(crate) fn has_buffers(&self) -> bool {
-        self.read_states.capacity() > 0 || self.dropped_reads.capacity() > 0 || self.transfers.capacity() > 0
+        self.read_states.capacity() > 0
+            || self.dropped_reads.capacity() > 0
+            || self.transfers.capacity() > 0
+            || self.forwards.capacity() > 0
     }
 
     fn is_empty(&self) -> bool {
         self.read_states.is_empty()
             && self.dropped_reads.is_empty()
             && self.transfers.is_empty()
+            && self.forwards.is_empty()
+            && self.overdue.is_none()
             && self.data_loss.is_none()
             && self.snapshot_needed.is_none()
             && self.unreadable.is_none()

@@ -11,6 +11,8 @@
 //!   pre-vote refusal│ delivered ⁶           │ delivered           │ step down ⁷
 //!   vote            │ dropped               │ delivered           │ step down ⁷
 //!   other replies   │ dropped               │ delivered           │ step down ⁸
+//!   Ticket          │ dropped               │ delivered           │ step down
+//!   Receipt         │ delivered             │ delivered           │ step down
 //!   Propose, ReadIndex: no term, delivered
 //! ```
 //!
@@ -35,7 +37,7 @@
 mod tests;
 
 use raft_proto::{
-    AppendEntries, AppendEntriesReply, Body, Entry, Index, LogPosition, Message, NodeId, Payload, Propose,
+    AppendEntries, AppendEntriesReply, Body, Entry, Index, LogPosition, Message, NodeId, Payload, Receipt,
     Snapshot, Term, VoteReply,
 };
 
@@ -134,6 +136,7 @@ fn judge_lower(view: &View, body: &Body) -> Verdict {
         Body::AppendEntries(_) | Body::Heartbeat(_) if view.answers_lower_terms => {
             Verdict::Answer(Body::AppendEntriesReply(AppendEntriesReply::Accepted { index: Index::ZERO }))
         }
+        Body::Receipt(_) => Verdict::Deliver,
         Body::PreVote(_) => Verdict::Answer(Body::PreVoteReply(VoteReply::REFUSED)),
         Body::RequestVote(_) if !view.reaches_sender => {
             Verdict::Answer(Body::RequestVoteReply(VoteReply::REFUSED))
@@ -150,7 +153,8 @@ fn judge_lower(view: &View, body: &Body) -> Verdict {
         | Body::TimeoutNow
         | Body::Propose(_)
         | Body::ReadIndex(_)
-        | Body::ReadIndexReply(_) => Verdict::Drop(Dropped::LowerTerm),
+        | Body::ReadIndexReply(_)
+        | Body::Ticket(_) => Verdict::Drop(Dropped::LowerTerm),
     }
 }
 
@@ -180,7 +184,9 @@ fn judge_higher(view: &View, message: &Message, leads: Option<NodeId>) -> Verdic
         | Body::TimeoutNow
         | Body::Propose(_)
         | Body::ReadIndex(_)
-        | Body::ReadIndexReply(_) => step_down(Timer::Restart),
+        | Body::ReadIndexReply(_)
+        | Body::Ticket(_)
+        | Body::Receipt(_) => step_down(Timer::Restart),
     }
 }
 
@@ -216,7 +222,10 @@ pub(crate) fn validate(id: NodeId, membership: &Configuration, message: &Message
         return Err(StepError::TermOutOfRange(message.term));
     }
     match &message.body {
-        Body::Propose(propose) => validate_proposal(propose),
+        Body::Propose(propose) if propose.entries.is_empty() => Err(StepError::EmptyProposal),
+        Body::Propose(propose) => validate_proposal(&propose.entries),
+        Body::Ticket(ticket) => validate_proposal(&ticket.entries),
+        Body::Receipt(Receipt { refusal: 0, value, .. }) => in_range(Index::new(*value)),
         Body::AppendEntries(append) => validate_append(message.term, append),
         Body::AppendEntriesReply(
             AppendEntriesReply::Accepted { index } | AppendEntriesReply::AcceptedProvisionally { index },
@@ -238,7 +247,8 @@ pub(crate) fn validate(id: NodeId, membership: &Configuration, message: &Message
         | Body::HeartbeatReply(_)
         | Body::TransferLeader(_)
         | Body::TimeoutNow
-        | Body::ReadIndex(_) => Ok(()),
+        | Body::ReadIndex(_)
+        | Body::Receipt(_) => Ok(()),
     }
 }
 
@@ -246,18 +256,15 @@ fn in_range(index: Index) -> Result<(), StepError> {
     if index > Index::LIMIT { Err(StepError::IndexOutOfRange(index)) } else { Ok(()) }
 }
 
-fn validate_proposal(propose: &Propose) -> Result<(), StepError> {
-    if propose.entries.is_empty() {
-        return Err(StepError::EmptyProposal);
-    }
-    if propose.entries.iter().any(|entry| entry.position() != LogPosition::ZERO) {
+fn validate_proposal(entries: &[Entry]) -> Result<(), StepError> {
+    if entries.iter().any(|entry| entry.position() != LogPosition::ZERO) {
         return Err(StepError::ProposalHasPosition);
     }
     let leaders_own = |entry: &Entry| match entry.payload {
         Payload::TermStart | Payload::RefusedChange | Payload::LeaveJoint => true,
         Payload::Normal(_) | Payload::ConfChange(_) | Payload::ConfChangeV2(_) => false,
     };
-    if propose.entries.iter().any(leaders_own) {
+    if entries.iter().any(leaders_own) {
         return Err(StepError::ProposalOfLeadersOwn);
     }
     Ok(())

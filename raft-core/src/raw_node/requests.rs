@@ -34,7 +34,7 @@ impl<S: Storage> RawNode<S> {
     ///     Proposal::Appended { term, first, .. } => {
     ///         println!("committed if the entry that is applied at index {first} has term {term}");
     ///     }
-    ///     Proposal::Forwarded { to } => println!("forwarded to node {to}, the outcome isn't reported"),
+    ///     Proposal::Forwarded { to } => println!("forwarded to node {to}: a later Ready has the outcome"),
     /// }
     /// # Ok(())
     /// # }
@@ -60,8 +60,7 @@ impl<S: Storage> RawNode<S> {
             entries.reserve_exact(data.size_hint().0);
         }
         entries.extend(data.map(entry));
-        let me = self.id();
-        let result = self.raft_mut().propose(me, &mut entries);
+        let result = self.raft_mut().propose(&mut entries);
         self.raft.common.log.keep_buffer(entries);
         result.map(|(proposal, _)| proposal)
     }
@@ -122,8 +121,7 @@ impl<S: Storage> RawNode<S> {
 
     pub(super) fn propose_change(&mut self, payload: Payload) -> Result<ConfChangeProposal, ProposeError> {
         let entry = Entry { payload, ..Entry::default() };
-        let me = self.id();
-        let result = self.raft_mut().propose(me, &mut alloc::vec![entry]);
+        let result = self.raft_mut().propose(&mut alloc::vec![entry]);
         Ok(match result? {
             (Proposal::Appended { term, last, .. }, None) => {
                 ConfChangeProposal::Appended { term, index: last }

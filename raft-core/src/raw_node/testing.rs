@@ -30,8 +30,9 @@ impl<S: Storage> RawNode<S> {
     /// * the random number generator, which affects only the next election timeout. Set the timeout yourself
     ///   after each call, with [`set_election_timeout`](RawNode::set_election_timeout).
     pub fn hash_state(&self, state: &mut impl Hasher) {
-        let RawNode { raft: Raft { common, role }, ready_state } = self;
+        let RawNode { raft: raft @ Raft { common, role, waits: _ }, ready_state } = self;
         (common, role, ready_state).hash(state);
+        raft.hash_waits(state);
     }
 
     /// Checks the invariants that must hold between any two calls. Meant for tests: this is slower than the

@@ -5,6 +5,7 @@ use core::fmt;
 use raft_proto::{Entry, HardState};
 
 use super::Ready;
+use crate::outcome::Overdue;
 use crate::report::{DataLoss, SoftState, TransferOutcome};
 
 /// Writes the fields that ask for work in one line, in the order in which you process them: the numbers of
@@ -30,6 +31,8 @@ impl fmt::Display for Ready {
             read_states,
             dropped_reads,
             transfers,
+            forwards,
+            overdue,
             data_loss,
             snapshot_needed,
             storage_error,
@@ -57,6 +60,10 @@ impl fmt::Display for Ready {
         fields.count("dropped_reads", dropped_reads)?;
         for TransferOutcome { to, end } in transfers {
             fields.add(format_args!("transfer to {to}: {end}"))?;
+        }
+        fields.count("forwards", forwards)?;
+        if let Some(Overdue { through, .. }) = overdue {
+            fields.add(format_args!("overdue: up to {through}"))?;
         }
         if let Some(DataLoss { acknowledged, last }) = data_loss {
             fields.add(format_args!("data_loss: the log ends at {last}, not {acknowledged}"))?;

@@ -198,7 +198,7 @@ pub enum WhyReadWaits {
     },
     /// The read is confirmed, but a follower may already have committed a write that is still in flight. The
     /// read waits until this node has committed it too. That happens only if the leader has set
-    /// [`commit_on_followers`](crate::NodeBuilder::commit_on_followers).
+    /// [`commit_on_followers`](crate::Config::commit_on_followers).
     WriteInFlight {
         /// The index that must be committed. [`why_not_committed`](crate::Inspect::why_not_committed) says
         /// what it waits for.

@@ -339,7 +339,7 @@ fn forwarded_requests_do_not_circle_between_two_former_leaders() {
         if standing == Standing::Blank {
             old.body = Body::Heartbeat(raft_core::Heartbeat::default());
         }
-        cluster.propose(3, "x").unwrap();
+        cluster.network.push_back(message(3, 1, 0, propose(&["x"])));
         cluster.node_mut(3).read_index("r".into(), ReadMode::Quorum).unwrap();
         cluster.pump(3);
         let requests = cluster.take_all();

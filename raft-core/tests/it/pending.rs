@@ -11,8 +11,8 @@ use crate::helpers::*;
 use crate::node::{persist, single_leader};
 
 /// Returns a follower of node 2.
-fn follower(forward_proposals: bool) -> RawNode<MemoryStorage> {
-    let config = Config { forward_proposals, ..Config::new(id(1), 0) };
+fn follower() -> RawNode<MemoryStorage> {
+    let config = Config::new(id(1), 0);
     let mut node = RawNode::builder(config).start(disk_with(&[1, 2, 3], &[1], 1)).unwrap();
     node.step(message(2, 1, 1, heartbeat(1))).unwrap();
     node
@@ -71,7 +71,7 @@ fn an_election_in_an_idle_cluster_decides_writes_beyond_the_end_of_the_log() {
 
 #[test]
 fn a_snapshot_hides_only_the_writes_that_it_covers() {
-    let (mut node, mut pending) = (follower(false), Pending::<&str>::new());
+    let (mut node, mut pending) = (follower(), Pending::<&str>::new());
     pending.add_write(at(1, 6), "later");
     pending.add_write(at(1, 5), "hidden");
     node.step(message(2, 1, 1, install(snapshot(at(1, 5), conf_state(&[1, 2, 3], &[]))))).unwrap();
@@ -81,10 +81,9 @@ fn a_snapshot_hides_only_the_writes_that_it_covers() {
 }
 
 #[test]
-fn refused_forwarded_and_dropped_requests_return_their_clients() {
-    let (mut node, mut pending) = (follower(false), Pending::new());
+fn refused_and_dropped_requests_return_their_clients() {
+    let (mut node, mut pending) = (follower(), Pending::new());
     pending.propose(&mut node, "x".into(), 1);
-    pending.propose(&mut follower(true), "x".into(), 2);
     pending.read(&mut node, ReadMode::Lease, 3);
     pending.read(&mut node, ReadMode::Quorum, 4);
     assert!(node.inspect().why_read_waits(&pending.oldest_unconfirmed().unwrap()).is_some());
@@ -92,7 +91,6 @@ fn refused_forwarded_and_dropped_requests_return_their_clients() {
     pending.on_ready(&node.ready());
     let refused = WriteFailure::Refused(ProposeError::NotLeader { leader: id(2) });
     assert_eq!(pending.next_failed_write(), Some((1, refused)));
-    assert_eq!(pending.next_failed_write(), Some((2, WriteFailure::Forwarded { to: id(2) })));
     assert_eq!(pending.next_read(Index::ZERO), Some((3, Err(ReadError::LeasesAreOff))));
     assert_eq!(pending.next_read(Index::ZERO), Some((4, Err(ReadError::LeaderChanged))));
     assert!(pending.is_empty());
@@ -120,7 +118,7 @@ fn abandoned_requests_are_removed_at_every_stage() {
         pending.read(&mut node, ReadMode::Quorum, waits);
         pending.read(&mut node, ReadMode::Lease, waits);
         pending.propose(&mut node, "x".into(), waits);
-        pending.propose(&mut follower(false), "x".into(), waits);
+        pending.propose(&mut follower(), "x".into(), waits);
     }
     pending.on_ready(&persist(&mut node));
     pending.read(&mut node, ReadMode::Quorum, false);

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use super::{AppendEntriesReply, Body, Message, RequestVote, VoteReply};
+use super::{AppendEntriesReply, Body, Message, Receipt, RequestVote, VoteReply};
 
 /// Writes the message in one line, without the bytes of commands and snapshots:
 ///
@@ -54,6 +54,10 @@ impl fmt::Display for Body {
             Body::TransferLeader(transfer) => write!(f, " to {}", transfer.transferee),
             Body::ReadIndex(read) => write!(f, " {}", read.id),
             Body::ReadIndexReply(reply) => write!(f, " {}, index {}", reply.id, reply.index),
+            Body::Ticket(ticket) => write!(f, " {}, entries: {}", ticket.number, ticket.entries.len()),
+            Body::Receipt(Receipt { number: 0, .. }) => f.write_str(", tickets are taken"),
+            Body::Receipt(Receipt { number, refusal: 0, value, .. }) => write!(f, " {number}, index {value}"),
+            Body::Receipt(Receipt { number, refusal, .. }) => write!(f, " {number}, refusal {refusal}"),
         }
     }
 }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::generated::{self as raftpb, MessageType};
+use super::generated::{self as raftpb, Forwarding, MessageType};
 use crate::wire::CAMPAIGN_TRANSFER;
 use crate::{
     AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeTransition, ConfChangeV2, ConfState,
@@ -115,6 +115,24 @@ fn with_body(common: raftpb::Message, body: &Body) -> raftpb::Message {
             index: unless_zero(reply.index.get()),
             entries: read_context(&reply.context),
             read_id: unless_zero(reply.id),
+            ..common
+        },
+        Body::Ticket(ticket) => raftpb::Message {
+            r#type: kind(MessageType::MsgHeartbeatResp),
+            index: unless_zero(ticket.number),
+            entries: entries(&ticket.entries),
+            commit: unless_zero(ticket.floor),
+            read_id: unless_zero(ticket.incarnation),
+            forwarding: Some(Forwarding::Ticket.into()),
+            ..common
+        },
+        Body::Receipt(receipt) => raftpb::Message {
+            r#type: kind(MessageType::MsgHeartbeatResp),
+            log_term: unless_zero(receipt.refusal),
+            index: unless_zero(receipt.number),
+            reject_hint: unless_zero(receipt.value),
+            read_id: unless_zero(receipt.incarnation),
+            forwarding: Some(Forwarding::Receipt.into()),
             ..common
         },
     }

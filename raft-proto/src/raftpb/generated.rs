@@ -131,6 +131,9 @@ pub struct Message {
     /// MsgAppResp without `reject`: an acceptance of such a node, which commits nothing.
     #[prost(bool, optional, tag = "108")]
     pub provisional: ::core::option::Option<bool>,
+    /// MsgHeartbeatResp: whether it is a ticket or a receipt.
+    #[prost(enumeration = "Forwarding", optional, tag = "109")]
+    pub forwarding: ::core::option::Option<i32>,
 }
 /// The state besides its log that a node needs after a restart.
 #[non_exhaustive]
@@ -271,7 +274,7 @@ pub enum MessageType {
     MsgSnap = 7,
     /// The leader's heartbeat. Uses `commit` and `context`.
     MsgHeartbeat = 8,
-    /// The reply to MsgHeartbeat. Uses `context`.
+    /// The reply to MsgHeartbeat. Uses `context`. With `forwarding`, a ticket or a receipt instead.
     MsgHeartbeatResp = 9,
     /// Local: a peer can't be reached.
     MsgUnreachable = 10,
@@ -364,6 +367,43 @@ impl MessageType {
             "MsgStorageApply" => Some(Self::MsgStorageApply),
             "MsgStorageApplyResp" => Some(Self::MsgStorageApplyResp),
             "MsgForgetLeader" => Some(Self::MsgForgetLeader),
+            _ => None,
+        }
+    }
+}
+/// What a MsgHeartbeatResp carries. Only a leader acts on that type, and no node leads a term twice. So a
+/// node that knows no tickets ignores those that were sent to an earlier run of it.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Forwarding {
+    /// The reply to a heartbeat. Unknown values mean the same.
+    None = 0,
+    /// Proposals for the leader of `term`. Uses `entries` (none in an inquiry), `read_id` (the sender's
+    /// incarnation), `index` (the ticket's number) and `commit` (the lowest number that is still open).
+    Ticket = 1,
+    /// The reply to a ticket. Repeats `read_id` and `index`. `logTerm` is the code of a refusal, or zero.
+    /// `rejectHint` is the index of the first entry, or a number that belongs to the refusal.
+    Receipt = 2,
+}
+impl Forwarding {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "ForwardingNone",
+            Self::Ticket => "ForwardingTicket",
+            Self::Receipt => "ForwardingReceipt",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ForwardingNone" => Some(Self::None),
+            "ForwardingTicket" => Some(Self::Ticket),
+            "ForwardingReceipt" => Some(Self::Receipt),
             _ => None,
         }
     }

@@ -5,13 +5,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::generated::{self as raftpb, MessageType};
+use super::generated::{self as raftpb, Forwarding, MessageType};
 use crate::wire::{CAMPAIGN_TRANSFER, DecodeError, decode_conf_change, decode_conf_change_v2};
 use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
     ConfChangeTransition, ConfChangeV2, ConfState, Entries, Entry, HardState, Heartbeat, HeartbeatReply,
     Index, InstallSnapshot, LogPosition, Message, NodeId, Payload, Propose, ReadIndex, ReadIndexReply,
-    RequestVote, Snapshot, SnapshotMetadata, Term, TransferLeader, VoteReply,
+    Receipt, RequestVote, Snapshot, SnapshotMetadata, Term, Ticket, TransferLeader, VoteReply,
 };
 
 type Result<T> = core::result::Result<T, DecodeError>;
@@ -43,7 +43,9 @@ pub(super) fn message(raw: raftpb::Message) -> Result<Message> {
         | Body::Heartbeat(_)
         | Body::HeartbeatReply(_)
         | Body::TimeoutNow
-        | Body::ReadIndexReply(_) => {
+        | Body::ReadIndexReply(_)
+        | Body::Ticket(_)
+        | Body::Receipt(_) => {
             if term.is_zero() {
                 return Err(DecodeError::NoTerm);
             }
@@ -121,9 +123,23 @@ fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
             match_position: position(raw.relied_term, raw.relied_match)?,
             context: raw.context.unwrap_or_default(),
         }),
-        MessageType::MsgHeartbeatResp => {
-            Body::HeartbeatReply(HeartbeatReply { context: raw.context.unwrap_or_default() })
-        }
+        MessageType::MsgHeartbeatResp => match raw.forwarding() {
+            Forwarding::None => {
+                Body::HeartbeatReply(HeartbeatReply { context: raw.context.unwrap_or_default() })
+            }
+            Forwarding::Ticket => Body::Ticket(Ticket {
+                incarnation: raw.read_id(),
+                number: raw.index(),
+                floor: raw.commit(),
+                entries: proposals(raw.entries)?,
+            }),
+            Forwarding::Receipt => Body::Receipt(Receipt {
+                incarnation: raw.read_id(),
+                number: raw.index(),
+                refusal: raw.log_term(),
+                value: raw.reject_hint(),
+            }),
+        },
         MessageType::MsgTransferLeader => Body::TransferLeader(TransferLeader {
             transferee: raw.from.and_then(NodeId::new).ok_or(DecodeError::NoTransferee)?,
         }),

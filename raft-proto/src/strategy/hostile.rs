@@ -12,8 +12,8 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof};
 
 use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfState, Entries, Entry, Heartbeat, HeartbeatReply, Index,
-    InstallSnapshot, LogPosition, NodeId, Payload, Propose, ReadIndex, ReadIndexReply, RequestVote, Snapshot,
-    Term, TransferLeader, VoteReply,
+    InstallSnapshot, LogPosition, NodeId, Payload, Propose, ReadIndex, ReadIndexReply, Receipt, RequestVote,
+    Snapshot, Term, Ticket, TransferLeader, VoteReply,
 };
 
 /// Generates a term or an index: usually below 12, sometimes around the limits.
@@ -73,6 +73,15 @@ fn entries_after(prev: LogPosition) -> impl Strategy<Value = Entries> {
     prop_oneof![6 => follow, 1 => wild]
 }
 
+/// Generates proposed entries, of which some have a position.
+fn proposals() -> impl Strategy<Value = Entries> {
+    let entry = |(at, payload): (LogPosition, Payload)| match at.term.get() % 4 {
+        0 => Entry { term: at.term, index: at.index, payload },
+        _ => Entry { payload, ..Entry::default() },
+    };
+    vec((position(), payload()), 0..3).prop_map(move |made| made.into_iter().map(entry).collect())
+}
+
 fn any_conf_state() -> impl Strategy<Value = ConfState> {
     let list = || vec(node_id(), 0..4);
     let wild = (list(), list(), list(), list(), any::<bool>()).prop_map(
@@ -107,12 +116,12 @@ pub fn body() -> impl Strategy<Value = Body> {
     let reply = || prop_oneof![Just(VoteReply::Granted), Just(VoteReply::REFUSED)];
     let append = position().prop_flat_map(|prev| (Just(prev), entries_after(prev), number()));
     prop_oneof![
-        2 => vec((position(), payload()), 0..3).prop_map(|made| {
-            let entry = |(at, payload): (LogPosition, Payload)| match at.term.get() % 4 {
-                0 => Entry { term: at.term, index: at.index, payload },
-                _ => Entry { payload, ..Entry::default() },
-            };
-            Body::Propose(Propose { entries: made.into_iter().map(entry).collect() })
+        2 => proposals().prop_map(|entries| Body::Propose(Propose { entries })),
+        1 => (number(), number(), number(), proposals()).prop_map(|(incarnation, number, floor, entries)| {
+            Body::Ticket(Ticket { incarnation, number, floor, entries })
+        }),
+        1 => (number(), number(), number(), number()).prop_map(|(incarnation, number, refusal, value)| {
+            Body::Receipt(Receipt { incarnation, number, refusal, value })
         }),
         8 => append.prop_map(|(prev, entries, commit)| {
             Body::AppendEntries(AppendEntries { prev, entries, commit: Index::new(commit) })

@@ -99,6 +99,7 @@ fields! {
         RELIED_TERM = number(106),
         SNAPSHOT_AT_LEAST = number(107),
         PROVISIONAL = number(108),
+        FORWARDING = number(109),
     }
     entry {
         TYPE = number(1),
@@ -180,6 +181,10 @@ values! {
         READ_INDEX_RESP = 16,
         PRE_VOTE = 17,
         PRE_VOTE_RESP = 18,
+    }
+    forwarding {
+        TICKET = 1,
+        RECEIPT = 2,
     }
     conf_change_type {
         ADD_NODE = 0,

@@ -50,6 +50,8 @@ proptest! {
             append.entries.len()
         } else if let Body::Propose(propose) = &message.body {
             propose.entries.len()
+        } else if let Body::Ticket(ticket) = &message.body {
+            ticket.entries.len()
         } else {
             0
         };

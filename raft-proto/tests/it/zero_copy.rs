@@ -65,6 +65,7 @@ fn payloads_arent_copied() {
 fn check(input: &Bytes, body: &Body) {
     match body {
         Body::Propose(propose) => check_entries(input, &propose.entries),
+        Body::Ticket(ticket) => check_entries(input, &ticket.entries),
         Body::AppendEntries(append) => check_entries(input, &append.entries),
         Body::InstallSnapshot(install) => assert_within(input, &install.snapshot.data),
         Body::Heartbeat(heartbeat) => assert_within(input, &heartbeat.context),
@@ -77,6 +78,7 @@ fn check(input: &Bytes, body: &Body) {
         | Body::PreVote(_)
         | Body::PreVoteReply(_)
         | Body::TransferLeader(_)
+        | Body::Receipt(_)
         | Body::TimeoutNow => panic!("carries no bytes"),
     }
 }

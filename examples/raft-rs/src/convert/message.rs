@@ -208,6 +208,8 @@ pub(crate) fn from_core(message: &mut Message, m: &mut pb::Message, node: &impl 
             m.index = index.get();
             MessageType::MsgReadIndexResp
         }
+        // A node that imitates raft-rs sends neither. This is their type in the core's own encoding.
+        Body::Ticket(_) | Body::Receipt(_) => MessageType::MsgHeartbeatResponse,
     };
     m.set_msg_type(kind);
 }

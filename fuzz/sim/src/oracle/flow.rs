@@ -155,7 +155,9 @@ impl Flow {
             | Body::HeartbeatReply(_)
             | Body::TransferLeader(_)
             | Body::ReadIndex(_)
-            | Body::ReadIndexReply(_) => false,
+            | Body::ReadIndexReply(_)
+            | Body::Ticket(_)
+            | Body::Receipt(_) => false,
         });
     }
 

@@ -76,6 +76,8 @@ impl Votes {
             | Body::Propose(_)
             | Body::ReadIndex(_)
             | Body::TransferLeader(_) => false,
+            // It names the term of its receiver, and promises nothing.
+            Body::Ticket(_) => false,
             // It is a promise only if leases are enabled and the leader asked for it. The first bit marks a
             // round of heartbeats on which no lease depends.
             Body::HeartbeatReply(reply) => {
@@ -90,7 +92,8 @@ impl Votes {
             | Body::InstallSnapshot(_)
             | Body::Heartbeat(_)
             | Body::TimeoutNow
-            | Body::ReadIndexReply(_) => true,
+            | Body::ReadIndexReply(_)
+            | Body::Receipt(_) => true,
         };
         let durable = cx.node().disk.synced();
         if waits && durable.term < term {

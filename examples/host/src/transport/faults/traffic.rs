@@ -186,6 +186,8 @@ fn contents(body: &Body) -> [u64; 3] {
         Body::TimeoutNow => [0, 0, 0],
         Body::ReadIndex(read) => [read.id, 0, 0],
         Body::ReadIndexReply(reply) => [reply.id, 0, 0],
+        Body::Ticket(ticket) => [ticket.number, 0, 0],
+        Body::Receipt(receipt) => [receipt.number, 0, 0],
     }
 }
 

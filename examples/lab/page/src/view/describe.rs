@@ -38,6 +38,11 @@ fn text(body: &Body) -> String {
         Body::TimeoutNow => "campaign at once".to_owned(),
         Body::ReadIndex(_) => "may I read?".to_owned(),
         Body::ReadIndexReply(reply) => format!("read after applying {}", reply.index),
+        Body::Ticket(ticket) if ticket.entries.is_empty() => format!("did ticket {} arrive?", ticket.number),
+        Body::Ticket(ticket) => format!("{} commands", ticket.entries.len()),
+        Body::Receipt(receipt) if receipt.number == 0 => "send me tickets".to_owned(),
+        Body::Receipt(receipt) if receipt.refusal == 0 => format!("appended at {}", receipt.value),
+        Body::Receipt(_) => "refused".to_owned(),
     }
 }
 

@@ -6,7 +6,8 @@ use std::vec::Vec;
 use bytes::Bytes;
 use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, Entry, Heartbeat, HeartbeatReply, Index, InstallSnapshot,
-    LogPosition, Propose, ReadIndex, ReadIndexReply, RequestVote, Term, TransferLeader, VoteReply,
+    LogPosition, Propose, ReadIndex, ReadIndexReply, Receipt, RequestVote, Term, Ticket, TransferLeader,
+    VoteReply,
 };
 
 use super::{id, message};
@@ -50,6 +51,8 @@ const TABLE: &str = "
     TransferLeader      x x    DDDD    ssss    ssss
     TimeoutNow          x x    DDDD    ssss    ssss
     ReadIndexReply      x x    DDDD    ssss    ssss
+    Ticket              x x    DDDD    ssss    ssss
+    Receipt             D D    DDDD    ssss    ssss
 ";
 
 const ROLES: [RoleKind; 4] =
@@ -84,6 +87,8 @@ fn body(row: &str) -> Body {
         "TransferLeader" => Body::TransferLeader(TransferLeader { transferee: id(3) }),
         "TimeoutNow" => Body::TimeoutNow,
         "ReadIndexReply" => Body::ReadIndexReply(ReadIndexReply::default()),
+        "Ticket" => Body::Ticket(Ticket::default()),
+        "Receipt" => Body::Receipt(Receipt::default()),
         other => panic!("no message {other}"),
     }
 }
@@ -149,7 +154,7 @@ fn every_verdict_matches_the_table() {
             }
         }
     }
-    assert_eq!(judged, 19 * 4 * 4 * 7);
+    assert_eq!(judged, 21 * 4 * 4 * 7);
 }
 
 #[test]
@@ -173,10 +178,12 @@ fn the_table_has_a_row_for_every_kind_of_message() {
             | Body::TransferLeader(_)
             | Body::TimeoutNow
             | Body::ReadIndex(_)
-            | Body::ReadIndexReply(_) => body.name(),
+            | Body::ReadIndexReply(_)
+            | Body::Ticket(_)
+            | Body::Receipt(_) => body.name(),
         })
         .collect();
-    assert_eq!(names.len(), 14);
+    assert_eq!(names.len(), 16);
 }
 
 #[test]

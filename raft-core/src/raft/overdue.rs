@@ -1,0 +1,76 @@
+//! Notices requests that wait for a commit which doesn't come, so that the caller can give them up.
+//!
+//! The node keeps no list of requests, only the highest position for which any waits. That position is due at
+//! the second check after it was noted, or at the first if nothing else was waiting.
+
+use raft_proto::{Index, LogPosition, Term};
+
+use super::common::Common;
+use crate::outcome::Overdue;
+use crate::storage::Storage;
+
+/// The number of election timeouts between two checks. It is well above the time in which a stalled leader is
+/// replaced.
+const PERIOD: u64 = 10;
+
+/// The oldest round for which a leader's reads wait, with its term.
+pub(super) type ReadRound = Option<(Term, u64)>;
+
+/// What requests wait for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Watch {
+    /// `None` while nothing waits.
+    check_at: Option<u64>,
+    /// What was waiting when this period began.
+    position: LogPosition,
+    round: ReadRound,
+    /// The highest position that was noted since.
+    later: LogPosition,
+}
+
+/// Returns the last index that the node can hand out without the help of another.
+pub(super) fn reached<S: Storage>(common: &Common<S>) -> Index {
+    if common.log.snapshot_request().is_some() { common.log.delivered() } else { common.log.committed() }
+}
+
+impl Watch {
+    pub(super) fn next_due(&self) -> u64 {
+        self.check_at.unwrap_or(u64::MAX)
+    }
+
+    /// Notes that requests may wait for this position, and for this round.
+    pub(super) fn note<S: Storage>(
+        &mut self,
+        common: &mut Common<S>,
+        position: LogPosition,
+        round: ReadRound,
+    ) {
+        if self.check_at.is_some() {
+            self.later = self.later.max(position);
+            return;
+        }
+        let period = u64::from(common.clock.election_ticks()).saturating_mul(PERIOD);
+        let check_at = Some(common.clock.now().saturating_add(period));
+        *self = Watch { check_at, position, round, later: LogPosition::ZERO };
+        common.clock.wake();
+    }
+
+    /// Reports what has waited for a whole period. `round` is the one for which reads wait now.
+    pub(super) fn tick<S: Storage>(&mut self, common: &mut Common<S>, round: ReadRound) {
+        if common.clock.now() < self.next_due() {
+            return;
+        }
+        let watched = core::mem::take(self);
+        let after = reached(common);
+        // An entry of a later term decides all requests of earlier ones.
+        let reached = LogPosition::new(common.log.term(after).unwrap_or_default(), after);
+        let unconfirmed_reads = round.is_some() && round == watched.round;
+        if watched.position > reached || unconfirmed_reads {
+            common.outbox.events().overdue =
+                Some(Overdue { after, through: watched.position, unconfirmed_reads });
+        }
+        if watched.later > reached.max(watched.position) || round.is_some() {
+            self.note(common, watched.later, round);
+        }
+    }
+}
