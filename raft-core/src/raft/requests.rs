@@ -123,8 +123,7 @@ impl<S: Storage> Raft<S> {
         self.watch(LogPosition::new(self.common.term(), reply.index), None);
     }
 
-    /// Notes what the writes and reads of a leader wait for. It runs once in each election timeout.
-    #[cold]
+    /// Notes what the writes and reads of a leader wait for.
     pub(super) fn watch_leader(&mut self) {
         self.watch(self.common.log.last(), self.read_round());
     }
@@ -176,6 +175,8 @@ impl<S: Storage> Raft<S> {
         waits.watch.tick(&mut self.common, round);
         // Most nodes never forward, and need this memory only for a moment.
         self.waits.take_if(|waits| waits.forwards.is_unused() && waits.next_due() == u64::MAX);
+        let next = self.next_due();
+        self.common.clock.sleep_until(next);
     }
 
     /// Hashes the forwarded proposals. Overdue requests only concern the caller.

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use raft_proto::{HardState, Index, NodeId};
+use raft_proto::{Index, NodeId};
 
 use super::Common;
 use crate::report::Counters;
@@ -25,18 +25,6 @@ pub(crate) struct Diagnostics {
 struct Mistakes {
     late_messages: u64,
     unsent_snapshots: Vec<UnsentSnapshot>,
-    unverified: Option<(u64, HardState)>,
-}
-
-impl Diagnostics {
-    /// Returns the hard state that hasn't been compared with the storage yet, and the number of its `Ready`.
-    pub(super) fn unverified(&self) -> Option<(u64, HardState)> {
-        self.mistakes.as_ref()?.unverified
-    }
-
-    pub(super) fn set_unverified(&mut self, write: Option<(u64, HardState)>) {
-        self.mistakes.get_or_insert_default().unverified = write;
-    }
 }
 
 /// A snapshot that a peer needs and that the leader couldn't send.
