@@ -174,7 +174,7 @@ impl Layout {
             node.cluster = self.cluster_id.clone();
             match node.bootstrap().await {
                 // An interrupted start may have bootstrapped this node.
-                Ok(()) | Err(StartError::Options(_)) => {}
+                Ok(()) | Err(StartError::HasCluster(_)) => {}
                 Err(error) => return Err(Exit::failed(error)),
             }
         }

@@ -110,7 +110,8 @@ fn the_nodes_keep_their_data_when_restarted_and_a_wiped_one_joins() {
     let nodes = [1, 2, 3].map(|id| demo.start(id, &[]));
     demo.wait_for_response(1, "/set?key=color&value=blue", "ok\n");
     drop(nodes);
-    let [_first, _second, third] = [1, 2, 3].map(|id| demo.start(id, &[]));
+    let (_first, _second) = (demo.start(1, &[]), demo.start(2, &[]));
+    let third = demo.start(3, &["--restored-copy=first"]);
     for id in 1..=3 {
         demo.wait_for_response(id, "/get?key=color", "blue");
     }
@@ -128,6 +129,14 @@ fn a_voter_that_starts_after_the_others_have_vouched_joins_them() {
     demo.wait_for_response(1, "/set?key=color&value=blue", "ok\n");
     let _third = demo.start(3, &[]);
     demo.wait_for_response(3, "/get?key=color", "blue");
+}
+
+#[test]
+fn a_node_that_a_member_refuses_says_why_instead_of_waiting_without_a_cluster() {
+    let demo = Demo::new();
+    let _mistaken = demo.start(1, &["--cluster-id=other"]);
+    demo.wait_for_response(1, "/status", "standing");
+    demo.command(2).reports(2, "may have one already, and responds");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The lock around a state machine.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::Duration;
@@ -13,7 +12,7 @@ use super::speed::Speed;
 use crate::disk::internal::FIRST_VERSION;
 use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
-use crate::machine::{Envelope, Machine, Profile, WriteSnapshot};
+use crate::machine::{Envelope, Machine, Profile};
 use crate::request::write::WriteError;
 
 /// A handle to a group's state machine, for reading it on any thread.
@@ -190,18 +189,6 @@ impl<M: Machine> Shared<M> {
     pub fn try_read<T>(&self, read: impl FnOnce(&M::State) -> T) -> Result<Option<T>, ReadError> {
         let Some(machine) = self.try_lock() else { return Ok(None) };
         self.check_intact().map(|()| M::try_lend_state(&machine, read))
-    }
-
-    /// Returns a function that writes the present state. Waits while a batch is applied.
-    ///
-    /// # Errors
-    /// Returns the state machine's error, or its earlier [`failure`](Shared::failure).
-    pub fn freeze(&self) -> io::Result<WriteSnapshot> {
-        let mut machine = self.write();
-        match self.failure() {
-            Some(failure) => Err(io::Error::other(failure.clone())),
-            None => M::freeze_state(&mut machine),
-        }
     }
 
     /// Checks a client's command before you write it. Waits while a batch is applied, so call this on the

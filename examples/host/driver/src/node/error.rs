@@ -13,6 +13,8 @@ use crate::disk::{DiskError, GroupId};
 pub enum StartError {
     /// A setting is invalid.
     Options(String),
+    /// A bootstrap is refused, because the data directory or a running member has a cluster already.
+    HasCluster(String),
     /// The address can't be used.
     Listen(String, io::Error),
     /// The data directory can't be used.
@@ -42,7 +44,9 @@ impl StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::Options(why) | StartError::Outdated(why) => f.write_str(why),
+            StartError::Options(why) | StartError::HasCluster(why) | StartError::Outdated(why) => {
+                f.write_str(why)
+            }
             StartError::Listen(addr, error) => write!(f, "can't listen on {addr}: {error}"),
             StartError::Disk(error) => error.fmt(f),
             StartError::Core(error) => write!(f, "the node can't start: {error}"),

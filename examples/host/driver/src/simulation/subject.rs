@@ -65,8 +65,8 @@ pub(super) trait Subject {
     fn plant(&self, machine: &AnyMachine, bug: Bug);
     /// Applies a command that isn't in the log.
     fn apply(&self, machine: &AnyMachine, position: LogPosition, command: Bytes) -> Result<(), Fatal>;
-    /// Returns the errors of a read and of a backup, if both fail.
-    fn refusals(&self, machine: &AnyMachine) -> Option<[String; 2]>;
+    /// Returns the error of a read, if it fails.
+    fn read_error(&self, machine: &AnyMachine) -> Option<String>;
 }
 
 /// The machine of the [reference](super::reference), and its past states.

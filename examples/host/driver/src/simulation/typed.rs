@@ -114,9 +114,8 @@ impl<M: Machine<Output: Debug>, V: PartialEq + Debug> Subject for Functions<'_, 
         machine.lock::<M>().replay(position, command)
     }
 
-    fn refusals(&self, machine: &AnyMachine) -> Option<[String; 2]> {
-        let machine = machine.shared::<M>();
-        Some([machine.try_read(|_| ()).err()?.to_string(), machine.freeze().err()?.to_string()])
+    fn read_error(&self, machine: &AnyMachine) -> Option<String> {
+        Some(machine.shared::<M>().try_read(|_| ()).err()?.to_string())
     }
 }
 

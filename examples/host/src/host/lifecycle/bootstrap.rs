@@ -26,8 +26,8 @@ impl Settings {
     /// boot script: after lost disks, that could create a second cluster.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the directory is in use or belongs to a cluster, or if a member that is
-    /// running has a cluster already.
+    /// Returns [`StartError::HasCluster`] if the directory or a running member has a cluster already. Returns
+    /// another [`StartError`] if the directory is in use, or if a running member refuses this node.
     pub async fn bootstrap(&self) -> Result<(), StartError> {
         self.begin_bootstrap().await
     }

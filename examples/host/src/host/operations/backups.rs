@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use crate::host::clients::call_options::Consistency;
+use crate::host::clients::call_options::{Consistency, ReadOptions};
 use crate::host::handle::Host;
 
 /// The number of bytes after which a file is synced, so that the log's syncs never wait for more.
@@ -125,7 +125,8 @@ impl<M: Machine> Host<M> {
 
     async fn freeze(&self, consistency: Consistency) -> Result<SnapshotJob, BackupError> {
         let group = self.group.id;
-        self.confirm(consistency).await.map_err(|error| match self.group.machine.facts.failure() {
+        let confirmed = self.confirm_for_operator(ReadOptions::new(consistency)).await;
+        confirmed.map_err(|error| match self.group.machine.facts.failure() {
             Some(failure) => BackupError::of(group)(failure),
             None if consistency == Consistency::Stale => {
                 BackupError::of(group)("this node doesn't have the data yet")

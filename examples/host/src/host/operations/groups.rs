@@ -5,7 +5,7 @@ use raft_driver::internal::{Operation, Query, oneshot};
 use raft_driver::{GroupId, GroupList, Machine};
 use tokio::time::sleep;
 
-use crate::host::clients::call_options::Consistency;
+use crate::host::clients::call_options::{Consistency, ReadOptions};
 use crate::host::handle::Host;
 use crate::host::input::LoopInput;
 
@@ -21,7 +21,7 @@ impl<M: Machine> Host<M> {
     /// Returns [`AdminError::NotDone`] if the first group can't confirm a read in time.
     pub async fn groups(&self) -> Result<GroupList, AdminError> {
         let first = self.first();
-        let confirmed = first.confirm(Consistency::Linearizable).await;
+        let confirmed = first.confirm_for_operator(ReadOptions::new(Consistency::Linearizable)).await;
         confirmed.map_err(|error| AdminError::NotDone(format!("can't list the groups: {error}")))?;
         let list = first.query(Query::Groups).await;
         list.ok_or_else(|| AdminError::NotDone("the node has stopped".to_owned()))

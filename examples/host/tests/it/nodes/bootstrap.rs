@@ -20,7 +20,8 @@ async fn only_a_bootstrap_creates_a_cluster_and_only_once() {
     empty.stop().await.unwrap();
     site.settings(1).bootstrap().await.unwrap();
     for count in 1..=2 {
-        assert!(refusal(&site, 1).await.contains("belongs to one already"));
+        let again = site.settings(1).bootstrap().await;
+        assert!(matches!(&again, Err(StartError::HasCluster(why)) if why.contains("belongs to one already")));
         let node = site.start::<InMemory>(1).await;
         empty.report_damage("too late").await;
         assert_eq!(node.write("+1").await, Ok(count));

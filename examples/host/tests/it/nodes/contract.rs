@@ -123,6 +123,7 @@ fn empty_node() -> Vec<Step> {
         Ask(3, write().once(1).hasty(), CATCHING_UP),
         Ask(3, write().single_attempt().hasty(), CATCHING_UP),
         Ask(3, write().without_forwarding(), GO_TO_NODE_1),
+        Ask(3, write().once(1).without_forwarding().limited(), GO_TO_NODE_1),
         Begin(3, write().single_attempt().fail_fast(), Both("Ok(3)")),
         Ask(1, read(), Both("Ok(2)")),
         Open(3, installing),

@@ -1,12 +1,16 @@
 //! Clients write more than the state machine can apply. raft-driver's tests check the rates.
 
-use raft_host::WriteOptions;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+
+use raft_host::admin::Request;
+use raft_host::{ReadError, WriteOptions};
 use tokio::task::JoinSet;
 
 use super::*;
 
 async fn metrics(node: &Host<InMemory>) -> String {
-    node.administer(raft_host::admin::Request::Metrics).await.map(|it| it.to_string()).unwrap_or_default()
+    node.administer(Request::Metrics).await.map(|it| it.to_string()).unwrap_or_default()
 }
 
 #[tokio::test]
@@ -55,6 +59,53 @@ async fn writes_beyond_the_limit_wait_in_the_queue() {
     gate.set_closed(false);
     assert!(writes.join_all().await.iter().all(Result::is_ok));
     stop(nodes).await;
+}
+
+/// The number of writes, and of reads, that one group may have in progress.
+const MAX_REQUESTS: usize = 65_536;
+
+/// Begins requests, and checks that all of them wait. They stay in progress until they are polled or dropped.
+fn begin<F: Future>(count: usize, request: impl Fn() -> F) -> Vec<Pin<Box<F>>> {
+    let mut requests = Vec::from_iter((0..count).map(|_| Box::pin(request())));
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(requests.iter_mut().all(|request| request.as_mut().poll(&mut context).is_pending()));
+    requests
+}
+
+#[tokio::test]
+async fn a_group_refuses_only_the_requests_beyond_its_limit_and_only_while_they_last() {
+    // The requests begin before there is a leader, so they all wait.
+    let site = Site::new(2).await;
+    let nodes = site.start_voters::<InMemory>().await;
+    let node = &nodes[0];
+    let (write, read) = (|| node.write("+1"), || node.read(Linearizable, InMemory::count));
+    let (mut writes, mut reads) = (begin(MAX_REQUESTS, write), begin(MAX_REQUESTS, read));
+    let is_full = async || {
+        assert_eq!(write().await, Err(WriteError::Overloaded));
+        assert_eq!(read().await, Err(ReadError::TooManyPending));
+    };
+    is_full().await;
+    assert!(metrics(node).await.contains("raft_writes_overloaded_total 1"));
+
+    establish(&nodes).await;
+    is_full().await;
+    assert_eq!(node.write_with("+1", WriteOptions::new().urgent(true)).await.map(|it| it.output), Ok(1));
+    assert_eq!(node.read(Stale, InMemory::count).await, Ok(1));
+    // The operator gets through.
+    node.groups().await.unwrap();
+    node.backup(Linearizable, std::io::sink(), |_| ()).await.unwrap();
+    node.administer(Request::SetMember(site.member(2, true))).await.unwrap();
+
+    // The last requests below the limit succeed, and each makes room for another.
+    assert_eq!((writes.pop().unwrap().await, reads.pop().unwrap().await), (Ok(2), Ok(2)));
+    assert_eq!((write().await, read().await), (Ok(3), Ok(3)));
+    let last = (begin(1, write), begin(1, read));
+    is_full().await;
+    // Callers that give up free their share too.
+    drop((writes, reads));
+    assert!(write().await.is_ok() && read().await.is_ok());
+    drop(last);
+    stop(nodes.clone()).await;
 }
 
 async fn interrupt_backlog<M: Kind>() {

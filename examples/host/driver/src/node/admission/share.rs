@@ -6,7 +6,7 @@ pub(crate) const MAX_BYTES: usize = 1 << 30;
 pub(crate) const OVERHEAD: usize = 512;
 
 /// Returns whether a user that holds `own` of a `total` may take more. Each may hold as much as is left of
-/// twice the `limit`. So a single user gets the limit, and a further one always finds room.
+/// twice the `limit`. So a single user gets the limit, and leaves half of the room to the others.
 pub(crate) fn has_room(own: usize, total: usize, limit: usize) -> bool {
     own < (2 * limit).saturating_sub(total)
 }

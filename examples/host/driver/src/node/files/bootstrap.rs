@@ -18,8 +18,8 @@ impl NodeSettings {
     /// boot script: after lost disks, that could create a second cluster.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the directory is in use or belongs to a cluster, or if the members lack
-    /// this node.
+    /// Returns [`StartError::HasCluster`] if the directory belongs to a cluster, and another [`StartError`]
+    /// if it is in use, or if the members lack this node.
     pub fn bootstrap(&self) -> Result<(), StartError> {
         Bootstrap::begin(self, || self.open_disk())?.finish()
     }
@@ -47,9 +47,8 @@ pub struct Bootstrap {
     voters: ConfState,
 }
 
-fn refused<T>(why: String) -> Result<T, StartError> {
-    Err(StartError::Options(format!("can't bootstrap a cluster: {why}")))
-}
+/// The beginning of each refusal.
+const REFUSED: &str = "can't bootstrap a cluster";
 
 #[doc(hidden)]
 impl Bootstrap {
@@ -59,10 +58,13 @@ impl Bootstrap {
     ) -> Result<Bootstrap, StartError> {
         let (voters, own) = (settings.initial_voters()?, settings.identity(settings.new_uid(), 0)?);
         if settings.restored_copy.is_some() || settings.is_unlabelled_copy {
-            return refused("a new directory is no restored copy: remove that setting".to_owned());
+            let why = "a new directory is no restored copy: remove that setting";
+            return Err(StartError::Options(format!("{REFUSED}: {why}")));
         }
         let disk = open()?;
-        disk.writer.check_bootstrap(&voters).map_err(|refusal| StartError::Options(refusal.to_string()))?;
+        disk.writer
+            .check_bootstrap(&voters)
+            .map_err(|refusal| StartError::HasCluster(refusal.to_string()))?;
         Ok(Bootstrap { own, disk, voters })
     }
 
@@ -74,8 +76,12 @@ impl Bootstrap {
     ) -> Result<(), StartError> {
         match response {
             Ok(peer) if Finding::of_accepting(&peer) != Finding::HasCluster => Ok(()),
-            Ok(_) => refused(format!("node {id} at {addr} has one already. Just start this node")),
-            Err(why) => refused(format!("node {id} at {addr} may have one already, and responds: {why}")),
+            Ok(_) => Err(StartError::HasCluster(format!(
+                "{REFUSED}: node {id} at {addr} has one already. Just start this node"
+            ))),
+            Err(why) => Err(StartError::Options(format!(
+                "{REFUSED}: node {id} at {addr} may have one already, and responds: {why}"
+            ))),
         }
     }
 

@@ -36,3 +36,32 @@ fn a_follower_holds_and_confirms_an_upgrade_without_a_time_limit() {
     let member = Member { addr: Some("node:4".to_owned()), ..Member::new(id(4), true) };
     world.ask(leader, |done| Request::set_member(member, done)).unwrap();
 }
+
+#[test]
+fn an_upgrade_is_held_while_a_member_is_down_but_not_confirmed() {
+    let mut world = World::new(3);
+    let is_held = |world: &World, node| world.nodes[&node].machine(FIRST).unwrap().is_upgrade_held();
+    // After the restarts, no node knows the version of node 3.
+    world.nodes.clear();
+    (1..=2).for_each(|node| world.start(node, 3));
+    for node in 1..=2 {
+        assert_eq!(world.ask(node, Request::hold_upgrade), Ok(()));
+    }
+    let refused = world.ask(1, Request::confirm_upgrade);
+    assert!(matches!(&refused, Err(AdminError::Refused(why)) if why.contains("node 3")), "{refused:?}");
+    world.until(|it| (1..=2).all(|node| is_held(it, node)).then_some(()));
+
+    // The member learns of the hold, even if it has lost its disk.
+    world.wipe(3);
+    world.start(3, 3);
+    let (leader, follower) = world.settle();
+    assert!(is_held(&world, 3));
+    assert_eq!(world.ask(3, Request::confirm_upgrade), Ok(()));
+
+    // The member that has just failed is the leader.
+    world.run(1);
+    world.nodes.remove(&leader);
+    assert!(!is_held(&world, follower));
+    assert_eq!(world.ask(follower, Request::hold_upgrade), Ok(()));
+    world.until(|it| is_held(it, follower).then_some(()));
+}

@@ -111,8 +111,7 @@ pub(super) fn fail_apply(requests: &mut Requests<'_>, at: Place) -> Check {
     if !subject.apply(&replica.machine, next, command).is_err_and(|error| names_entry(&error)) {
         return Err(format!("{at} doesn't name the entry at which `apply` has failed"));
     }
-    if !subject.refusals(&replica.machine).is_some_and(|errors| errors.iter().all(|error| names_entry(error)))
-    {
+    if !subject.read_error(&replica.machine).is_some_and(|error| names_entry(&error)) {
         return Err(format!("{at} serves a half-applied state"));
     }
     requests.cluster.report.add(Mark::FailedApply);
