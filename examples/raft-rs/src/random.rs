@@ -10,8 +10,7 @@ thread_local! {
 /// Calls `start`, and makes the nodes that it creates on this thread deterministic: their election timeouts
 /// depend only on `seed` and their ids.
 ///
-/// Pass another seed at each start of a node. Otherwise a late response from before a restart can confirm a
-/// new read.
+/// Only on Unix and Windows may a node [reuse its seed](raft_core::Config::seed) at a restart.
 pub fn with_seed<R>(seed: u64, start: impl FnOnce() -> R) -> R {
     struct Restore(Option<u64>);
 

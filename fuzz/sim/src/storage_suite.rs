@@ -35,7 +35,6 @@
 //!     }
 //!     fn save_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Self::Error> {
 //!         self.now.set_snapshot(snapshot.clone());
-//!         self.now.set_conf_state(snapshot.metadata.conf_state.clone());
 //!         Ok(())
 //!     }
 //!     fn compact(&mut self, index: Index) -> Result<(), Self::Error> {

@@ -1,5 +1,4 @@
 //! [`Config::like_etcd`]: crate::Config::like_etcd
-//! [`Config::new(id, seed)`]: crate::Config::new
 //! [`Config`]: crate::Config
 //! [`HardState`]: crate::HardState
 //! [`MemoryStorage::joining()`]: crate::MemoryStorage::joining
@@ -9,7 +8,7 @@
 //! [`NodeBuilder::start`]: crate::NodeBuilder::start
 //! [`RawNode`]: crate::RawNode
 //! [`ReadMode`]: crate::ReadMode
-//! [`Ready::committed_entries`]: crate::Ready::committed_entries
+//! [`Ready::committed`]: crate::Ready::committed
 //! [`Ready::dropped_reads`]: crate::Ready::dropped_reads
 //! [`Ready::messages`]: crate::Ready::messages
 //! [`Ready::persisted_messages`]: crate::Ready::persisted_messages
@@ -61,6 +60,7 @@
 //! [`sync_changes`]: crate::NodeBuilder::sync_changes
 //! [`tick`]: crate::RawNode::tick
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
+//! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [`vouch_for_peers`]: crate::Interop::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [more assumptions]: super::network#mixed-clusters

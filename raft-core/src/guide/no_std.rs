@@ -1,9 +1,9 @@
-//! [Safety depends]: crate::Config::seed
 //! [`Ready`]: crate::Ready
 //! [`Storage`]: crate::Storage
 //! [`examples/no-std`]: crate::guide#files-in-the-repository
 //! [`tick`]: crate::RawNode::tick
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
+//! [seed]: crate::Config::seed
 //! [send snapshots in pieces]: super::network#snapshots
 //! [storage]: super::storage
 //!

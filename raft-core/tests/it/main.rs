@@ -33,6 +33,7 @@ mod backlog;
 mod cancelled_changes;
 mod clocks;
 mod compaction;
+mod defaults;
 mod disruption;
 mod election;
 mod etcd_faults;

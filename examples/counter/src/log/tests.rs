@@ -60,7 +60,6 @@ impl StorageUnderTest for Disk {
 
     fn save_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Self::Error> {
         self.memory.set_snapshot(snapshot.clone());
-        self.memory.set_conf_state(snapshot.metadata.conf_state.clone());
         Ok(self.log.compact(snapshot, &self.memory)?)
     }
 

@@ -38,7 +38,6 @@ impl StorageUnderTest for InMemory {
 
     fn save_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), StorageError> {
         self.now.set_snapshot(snapshot.clone());
-        self.now.set_conf_state(snapshot.metadata.conf_state.clone());
         Ok(())
     }
 
