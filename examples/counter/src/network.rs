@@ -1,4 +1,4 @@
-//! Messages over TCP: one connection to each peer, and the length before each message.
+//! Messages over TCP: one connection to each peer, and one length-prefixed frame for each message.
 //!
 //! A connection begins with the sender's id and address, because a node that has lost its disk must answer a
 //! leader that may have joined later.
@@ -9,14 +9,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
-use raft_core::proto::wire;
+use bytes::BytesMut;
+use raft_core::proto::wire::{self, FrameReader, FrameWriter};
 use raft_core::{Message, NodeId};
 use raft_example_counter::counter::introduction;
 
@@ -70,15 +70,14 @@ pub(crate) fn listen(listener: TcpListener, inputs: SyncSender<Input>) {
     });
 }
 
-fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>) -> Result<(), Box<dyn Error>> {
+fn receive(stream: TcpStream, inputs: &SyncSender<Input>) -> Result<(), Box<dyn Error>> {
+    let (mut stream, mut frames) = (BufReader::new(stream), FrameReader::default());
     loop {
-        let mut length = [0; 4];
-        stream.read_exact(&mut length)?;
-        let mut bytes = Vec::new();
-        Read::by_ref(&mut stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut bytes)?;
-        inputs.send(match introduction(&bytes) {
+        let count = stream.read(frames.space())?;
+        let Some(frame) = frames.advance(count)? else { continue };
+        inputs.send(match introduction(&frame) {
             Some((id, address)) => Input::Peer(id, address),
-            None => Input::Message(wire::decode_message(bytes.into())?),
+            None => Input::Message(wire::decode_message(frame)?),
         })?;
     }
 }
@@ -99,17 +98,16 @@ fn send(
     queue: &Receiver<Message>,
     inputs: &SyncSender<Input>,
 ) {
-    let mut connection = None;
+    let (frames, mut connection) = (FrameWriter::default(), None);
     for message in queue {
         let mut bytes = BytesMut::new();
         if connection.is_none() {
             connection = connect(&address).ok();
-            let text = format!("{id} {own}");
-            bytes.put_u32(text.len() as u32);
-            bytes.put(text.as_bytes());
+            frames.put(format!("{id} {own}").as_bytes(), &mut bytes).expect("an address is short");
         }
-        bytes.put_u32(wire::encoded_len(&message) as u32);
-        wire::encode_message(&message, &mut bytes);
+        if let Err(error) = frames.put_message(&message, &mut bytes) {
+            eprintln!("dropped a message to node {}: {error}", message.to);
+        }
         connection = connection.filter(|mut stream| stream.write_all(&bytes).is_ok());
         if connection.is_none() && inputs.send(Input::Unreachable(message.to)).is_err() {
             return;

@@ -17,6 +17,7 @@ mod cluster;
 mod corpus;
 mod dice;
 mod disk;
+mod frames;
 mod host;
 mod lying;
 #[path = "../../../raft-proto/tests/prost/mod.rs"]
@@ -29,6 +30,7 @@ pub use calls::any_calls;
 pub use cluster::cluster;
 pub use corpus::{corpus, vary};
 pub use disk::disk;
+pub use frames::wire_frames;
 pub use host::host_machine;
 pub use lying::lying_storage;
 pub use step::step_any;
@@ -38,8 +40,9 @@ pub use wire::wire_decode;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     ("wire_decode", wire_decode),
+    ("wire_frames", wire_frames),
     ("step_any", step_any),
     ("lying_storage", lying_storage),
     ("any_calls", any_calls),

@@ -1,7 +1,9 @@
+//! [`CatchUp`]: crate::CatchUp
 //! [`Config`]: crate::Config
 //! [`HardState`]: crate::HardState
 //! [`MemoryStorage::joining`]: crate::MemoryStorage::joining
 //! [`RawNode`]: crate::RawNode
+//! [`accepts_sleep`]: crate::Inspect::accepts_sleep
 //! [`campaign`]: crate::RawNode::campaign
 //! [`election_ticks`]: crate::Config::election_ticks
 //! [`examples/split`]: crate::guide#files-in-the-repository
@@ -9,10 +11,13 @@
 //! [`heartbeat_ticks`]: crate::Config::heartbeat_ticks
 //! [`lease_reads`]: crate::Config::lease_reads
 //! [`max_inflight_bytes`]: crate::Config::max_inflight_bytes
+//! [`max_queued_bytes`]: crate::CatchUp::max_queued_bytes
+//! [`max_sending`]: crate::CatchUp::max_sending
 //! [`max_uncommitted_bytes`]: crate::Config::max_uncommitted_bytes
 //! [`pause_entries`]: crate::RawNode::pause_entries
 //! [`priority`]: crate::Config::priority
 //! [`shrink_to_fit`]: crate::RawNode::shrink_to_fit
+//! [`sleep_notice`]: crate::Inspect::sleep_notice
 //! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage

@@ -37,7 +37,6 @@ fn the_recipes_are_the_tested_ones() {
     for file in [
         include_str!("many_groups/add.rs"),
         include_str!("many_groups/balance.rs"),
-        include_str!("many_groups/catch_up.rs"),
         include_str!("many_groups/hung_leader.rs"),
         include_str!("many_groups/page_cache.rs"),
         include_str!("many_groups/replace.rs"),

@@ -2,7 +2,6 @@
 
 mod add;
 mod balance;
-mod catch_up;
 mod cold_log;
 mod faults;
 mod hung_leader;
@@ -12,7 +11,11 @@ mod replace;
 mod replica;
 mod sleep;
 
-use raft_core::{ConfChangeV2, Config, Entries, RawNode, ReadMode, RoleKind, StorageError, WhyPaused};
+use std::collections::BTreeMap;
+
+use raft_core::{
+    CatchUp, ConfChangeV2, Config, Entries, RawNode, ReadMode, RoleKind, StorageError, WhyPaused,
+};
 
 use crate::helpers::*;
 use cold_log::ColdLog;
@@ -155,6 +158,59 @@ fn a_turn_ends_although_new_writes_keep_the_replica_behind() {
     assert_eq!([0, 1, 2].map(|group| is_level(&machines, 2, group)), [false, false, true]);
 }
 
+/// Returns leaders whose peer on the last machine responds, and lacks more than one message of entries.
+fn leaders_with_backlog(groups: usize) -> BTreeMap<char, RawNode<ColdLog>> {
+    let mut machines = with_short_backlog(groups);
+    // No turn ends while the log can't be read. Only the first two groups get one.
+    machines.fetch_time = 10 * SECOND;
+    machines.start(2);
+    machines.run(3 * TICK);
+    ('a'..).zip(machines.all.swap_remove(0).groups).collect()
+}
+
+fn resume_all(
+    catch_up: &mut CatchUp<char>,
+    queued_bytes: u64,
+    groups: &mut BTreeMap<char, RawNode<ColdLog>>,
+) -> String {
+    std::iter::from_fn(|| catch_up.resume_next(queued_bytes, groups, |all, id| all.get_mut(&id))).collect()
+}
+
+#[test]
+fn the_limits_of_a_catch_up_can_change_and_zero_stops_no_group_forever() {
+    type Limit = fn(CatchUp<char>) -> CatchUp<char>;
+    let cases: [(Limit, u64, &str); 7] = [
+        (|it| it, 0, "ab"),
+        (|it| it, 4 << 20, ""),
+        (|it| it.max_sending(3), 0, "abc"),
+        (|it| it.max_sending(0), 0, "a"),
+        (|it| it.max_queued_bytes(8 << 20), 4 << 20, "ab"),
+        (|it| it.max_queued_bytes(0), 0, "ab"),
+        (|it| it.max_queued_bytes(0), 1, ""),
+    ];
+    for (limit, queued_bytes, resumed) in cases {
+        let mut groups = leaders_with_backlog(4);
+        let mut catch_up = limit(CatchUp::begin(id_of(2), groups.iter_mut().map(|(id, node)| (*id, node))));
+        assert_eq!(resume_all(&mut catch_up, queued_bytes, &mut groups), resumed);
+    }
+    for (limit, resumed) in [(0, "a"), (3, "abc")] {
+        let mut groups = leaders_with_backlog(4);
+        groups.values_mut().for_each(|node| node.storage_mut().disk.compact(index(5)).unwrap());
+        let catch_up = CatchUp::begin(id_of(2), groups.iter_mut().map(|(id, node)| (*id, node)));
+        assert_eq!(resume_all(&mut catch_up.max_snapshots(limit), 0, &mut groups), resumed);
+    }
+}
+
+#[test]
+fn a_deleted_group_loses_its_turn_and_its_place() {
+    let mut groups = leaders_with_backlog(5);
+    let mut catch_up = CatchUp::begin(id_of(2), groups.iter_mut().map(|(id, node)| (*id, node)));
+    catch_up.on_elected('e');
+    assert_eq!(resume_all(&mut catch_up, 0, &mut groups), "ea");
+    groups.retain(|id, _| !"ab".contains(*id));
+    assert_eq!(resume_all(&mut catch_up, 0, &mut groups), "c");
+}
+
 #[test]
 fn a_learner_with_a_cold_log_joins_under_load_with_one_snapshot() {
     for fetch_time in [MILLISECOND, 3 * TICK] {
@@ -240,8 +296,8 @@ fn asleep(groups: usize, notified: usize) -> Machines {
     let mut machines = Machines::new(groups, 1);
     machines.run(SECOND / 20);
     for group in 0..groups {
-        let notice = sleep::offer_sleep(&machines.all[0].groups[group]).unwrap();
-        assert!((1..3).all(|at| sleep::accepts_sleep(&machines.all[at].groups[group], id_of(0), notice)));
+        let notice = machines.all[0].groups[group].inspect().sleep_notice().unwrap();
+        assert!((1..3).all(|at| machines.all[at].groups[group].inspect().accepts_sleep(id_of(0), notice)));
     }
     machines.all[..notified].iter_mut().flat_map(|it| &mut it.replicas).for_each(|it| it.is_asleep = true);
     machines.pre_votes = 0;
@@ -272,11 +328,21 @@ fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
             .all(|it| it.groups[0].leader() == Some(id_of(0)) && it.groups[0].term() == term(1))
     );
 
-    let notice = sleep::offer_sleep(&machines.all[0].groups[0]).unwrap();
+    let notice = machines.all[0].groups[0].inspect().sleep_notice().unwrap();
     machines.propose(0, 0, 1);
-    assert_eq!(sleep::offer_sleep(&machines.all[0].groups[0]), None);
+    assert_eq!(machines.all[0].groups[0].inspect().sleep_notice(), None);
     machines.run(SECOND);
-    assert!(!sleep::accepts_sleep(&machines.all[1].groups[0], id_of(0), notice), "the notice is outdated");
+    assert!(!machines.all[1].groups[0].inspect().accepts_sleep(id_of(0), notice), "the notice is outdated");
+}
+
+#[test]
+fn a_leader_with_lease_reads_never_sleeps() {
+    for lease_reads in [false, true] {
+        let mut machines = Machines::with(3, 1, 0, Config { lease_reads, ..Config::new(id_of(0), 1) });
+        machines.offers_sleep = true;
+        machines.run(5 * SECOND);
+        assert!(machines.all.iter().all(|it| it.replicas[0].is_asleep != lease_reads));
+    }
 }
 
 /// Returns three machines whose one group sleeps, with the first as its leader.

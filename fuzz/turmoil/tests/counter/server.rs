@@ -7,9 +7,9 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_driver::node::{Action, Datagram, Input, Lane, Request};
+use raft_driver::node::{Action, Datagram, FrameReader, FrameWriter, Input, Lane, Request};
 use raft_driver::{Bytes, Codec, Index, Node, NodeSettings, RequestId, StateMachine, WriteSnapshot};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
@@ -89,18 +89,21 @@ fn connect(addr: Arc<str>) -> mpsc::Sender<Bytes> {
 async fn send(addr: &str, queued: &mut mpsc::Receiver<Bytes>) -> io::Result<()> {
     let mut stream = timeout(LINK_TIMEOUT, TcpStream::connect(addr)).await??;
     while let Some(datagram) = queued.recv().await {
-        let frame = [&(datagram.len() as u32).to_be_bytes(), &datagram[..]].concat();
+        let mut frame = Default::default();
+        FrameWriter::with_limit(Datagram::MAX_LEN).put(&datagram, &mut frame).map_err(io::Error::other)?;
         timeout(LINK_TIMEOUT, stream.write_all(&frame)).await??;
     }
     Ok(())
 }
 
-async fn receive(mut stream: TcpStream, inputs: Inputs) -> io::Result<()> {
+async fn receive(stream: TcpStream, inputs: Inputs) -> io::Result<()> {
+    let (mut stream, mut frames) = (BufReader::new(stream), FrameReader::with_limit(Datagram::MAX_LEN));
     loop {
         // A connection that has lost data in a partition stays silent. Closing it tells the sender.
-        let mut datagram = vec![0; timeout(LINK_TIMEOUT, stream.read_u32()).await?? as usize];
-        stream.read_exact(&mut datagram).await?;
-        let _ = inputs.send(Input::Datagram(Datagram::decode(datagram).map_err(io::Error::other)?));
+        let count = timeout(LINK_TIMEOUT, stream.read(frames.space())).await??;
+        if let Some(frame) = frames.advance(count).map_err(io::Error::other)? {
+            let _ = inputs.send(Input::Datagram(Datagram::decode(frame)?));
+        }
     }
 }
 

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
-use raft_driver::node::{Datagram, Input, Lane};
+use raft_driver::node::{Datagram, FrameReader, FrameWriter, Input, Lane};
 use raft_driver::{Machine, NodeId};
 
 const LISTENER: Token = Token(0);
@@ -25,8 +25,9 @@ struct Connection {
     /// The other node and the lane, as of the last datagram.
     peer: Option<NodeId>,
     lane: Lane,
-    /// The bytes that wait for the socket, or for the rest of their datagram.
+    /// The frames that wait for the socket.
     buffer: BytesMut,
+    frames: FrameReader,
     /// The last time at which anything arrived from the peer, on any lane.
     active: Instant,
 }
@@ -64,9 +65,9 @@ impl Transport {
         let Some(token) = known.or_else(dial) else { return };
         let Some(connection) = self.connections.get_mut(&token) else { return };
         if connection.buffer.len() < Datagram::MAX_LEN {
-            let bytes = datagram.encode();
-            connection.buffer.put_u32(bytes.len() as u32);
-            connection.buffer.put(bytes);
+            // No datagram exceeds this limit.
+            let _ =
+                FrameWriter::with_limit(Datagram::MAX_LEN).put(&datagram.encode(), &mut connection.buffer);
         }
         connection.peer = Some(datagram.to());
         connection.lane = datagram.lane();
@@ -125,6 +126,7 @@ impl Transport {
             peer: None,
             lane: Lane::Control,
             buffer: BytesMut::new(),
+            frames: FrameReader::with_limit(Datagram::MAX_LEN),
             active: Instant::now(),
         };
         self.connections.insert(self.last, connection);
@@ -159,15 +161,11 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 read => read?,
             };
-            self.buffer.put(&scratch[..read]);
-            while let Some((len, rest)) = self.buffer.split_first_chunk() {
-                let len = u32::from_be_bytes(*len) as usize;
-                if len > Datagram::MAX_LEN {
-                    return Err(ErrorKind::InvalidData.into());
-                }
-                let Some(bytes) = rest.get(..len) else { break };
-                let datagram = Datagram::decode(bytes.to_vec())?;
-                self.buffer.advance(4 + len);
+            let mut rest = &scratch[..read];
+            while !rest.is_empty() {
+                let count = rest.read(self.frames.space())?;
+                let Some(frame) = self.frames.advance(count).map_err(io::Error::other)? else { continue };
+                let datagram = Datagram::decode(frame)?;
                 self.peer = Some(datagram.from());
                 self.lane = datagram.lane();
                 inputs.push(Input::Datagram(datagram));
