@@ -17,7 +17,7 @@ const LOOPS: &[(&str, &str, &[&str])] = &[
         "../../examples/database",
         &["src/database", "src/machine", "src/server", "src/tables", GLUE],
     ),
-    ("journal", "../../examples/host/driver/examples/journal", &["server", "glue"]),
+    ("journal", "../../examples/host/driver/examples/journal", &["state", "server", "glue"]),
     ("pipeline", "src", &["pipeline"]),
 ];
 

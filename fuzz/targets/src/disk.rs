@@ -5,6 +5,8 @@ mod glue;
 #[allow(dead_code, reason = "the kit reports no broken connections")]
 #[path = "../../../examples/host/driver/examples/journal/server.rs"]
 mod server;
+#[path = "../../../examples/host/driver/examples/journal/state.rs"]
+mod state;
 
 /// Checks that a loop on `DiskStorage` keeps its duties, whatever the disk does.
 #[inline] // The other targets then don't compile its generic code.

@@ -130,13 +130,30 @@ pub enum DiskError {
     },
     /// The write is invalid. Nothing was written.
     Refused(WriteRefusal),
-    /// [`DiskStorage::compact`](crate::DiskStorage::compact) was called before `advance`, so the index of the
-    /// state isn't known. Nothing was written.
+    /// [`DiskStorage::begin_snapshot`](crate::DiskStorage::begin_snapshot) was called before `advance`, so
+    /// the index of the state isn't known. Nothing was written.
     CompactBeforeAdvance {
         /// The last index that is acknowledged as applied.
         applied: Index,
         /// The last index that the node has delivered.
         delivered: Index,
+    },
+    /// The snapshot to open isn't the latest one that is stored.
+    NotLatestSnapshot {
+        /// The requested index.
+        index: Index,
+        /// The index of the latest snapshot, or zero.
+        latest: Index,
+    },
+    /// The message of a streamed snapshot has arrived without its stream. Nothing was written.
+    SnapshotWithoutFile {
+        /// The index of the snapshot.
+        index: Index,
+    },
+    /// The loop went on without opening a streamed snapshot, so its state is wrong. Nothing was written.
+    SnapshotNotOpened {
+        /// The index of the snapshot.
+        index: Index,
     },
     /// An earlier write failed, so the state on disk is unknown until the directory is opened again. No more
     /// writes are accepted.
@@ -359,8 +376,23 @@ impl fmt::Display for DiskError {
             DiskError::Refused(refusal) => write!(f, "invalid write: {refusal}"),
             DiskError::CompactBeforeAdvance { applied, delivered } => write!(
                 f,
-                "call `DiskStorage::compact` after `advance`: the entries up to index {delivered} are \
+                "call `DiskStorage::begin_snapshot` after `advance`: the entries up to index {delivered} are \
                  delivered, but acknowledged only up to {applied}, so the index of the state isn't known"
+            ),
+            DiskError::NotLatestSnapshot { index, latest } => write!(
+                f,
+                "the snapshot at index {index} isn't stored (the latest is at {latest}): open the snapshot \
+                 of a `Ready` after you persist that `Ready`, and before you persist the next one"
+            ),
+            DiskError::SnapshotWithoutFile { index } => write!(
+                f,
+                "the streamed snapshot at index {index} arrived without its file: the sender must pass its \
+                 messages through `DiskStorage::outgoing`, and the receiver its streams to `inbox`"
+            ),
+            DiskError::SnapshotNotOpened { index } => write!(
+                f,
+                "the streamed snapshot at index {index} was never opened: its `data` only names a file, so \
+                 restore the state from `DiskStorage::open_snapshot` before you persist the next `Ready`"
             ),
             DiskError::Failed => {
                 f.write_str("an earlier write failed; restart the node to check what is on disk")
@@ -433,7 +465,11 @@ impl std::error::Error for DiskError {
             DiskError::Io { source, .. } => Some(source),
             DiskError::Refused(refusal) => Some(refusal),
             #[cfg(feature = "simulation")]
-            DiskError::CompactBeforeAdvance { .. } => Some(&raft_kit::Duty::ProvideSnapshot),
+            DiskError::CompactBeforeAdvance { .. } | DiskError::SnapshotWithoutFile { .. } => Some(&raft_kit::Duty::ProvideSnapshot),
+            #[cfg(feature = "simulation")]
+            DiskError::SnapshotNotOpened { .. } => Some(&raft_kit::Duty::RestoreSnapshot),
+            #[cfg(feature = "simulation")]
+            DiskError::NotLatestSnapshot { .. } => Some(&raft_kit::Duty::StoreSnapshot),
             #[cfg(feature = "simulation")]
             DiskError::AlreadyBootstrapped { .. } | DiskError::InitialMembers { .. } => {
                 Some(&raft_kit::Duty::BootstrapOnce)

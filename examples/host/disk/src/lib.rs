@@ -71,6 +71,7 @@ mod platform;
 mod recovery;
 mod scrub;
 pub mod snapshot;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -110,6 +111,7 @@ pub use options::Options;
 pub use recovery::inspect::Remains;
 pub use recovery::merge::{MergeError, Merged};
 pub use snapshot::SnapshotStore;
+pub use stream::{Outgoing, SnapshotInbox, SnapshotStream};
 
 /// Items for raft-driver and raft-host alone. They can change in any version, like the hidden members of this
 /// crate.

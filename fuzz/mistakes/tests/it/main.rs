@@ -7,6 +7,7 @@ mod journal {
     pub(crate) mod glue;
     #[allow(dead_code, reason = "the kit reports no broken connections")]
     mod server;
+    mod state;
 }
 #[path = "../../src/pipeline.rs"]
 mod pipeline;

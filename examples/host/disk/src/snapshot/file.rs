@@ -42,6 +42,8 @@ pub struct SnapshotWriter {
     /// The number of parts written.
     parts: u64,
     chunk: Vec<u8>,
+    /// Whether a write has failed, so that the file lacks a part.
+    has_failed: bool,
 }
 
 impl fmt::Debug for SnapshotWriter {
@@ -60,7 +62,7 @@ impl SnapshotWriter {
         let chunk = Vec::with_capacity(CHUNK);
         let hasher = Xxh3::new();
         let mut writer =
-            SnapshotWriter { file, unfinished, metadata, hasher, size: 0, length: 0, parts: 0, chunk };
+            SnapshotWriter { file, unfinished, metadata, hasher, size: 0, length: 0, parts: 0, chunk, has_failed: false };
         writer.put(MAGIC)?;
         writer.put(&VERSION.to_le_bytes())?;
         let mut encoded = BytesMut::new();
@@ -73,7 +75,7 @@ impl SnapshotWriter {
     /// Flushes the file to disk and gives it its final name.
     ///
     /// # Errors
-    /// Returns an error if the file can't be written.
+    /// Returns an error if the file can't be written, or if an earlier write has failed.
     pub fn finish(mut self) -> Result<Snapshot, SnapshotError> {
         let descriptor = self.put_end()?;
         self.unfinished.finish(&descriptor)?;
@@ -106,10 +108,14 @@ impl SnapshotWriter {
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.has_failed {
+            return Err(io::Error::other("an earlier write to the snapshot failed; begin another snapshot"));
+        }
         self.hasher.update(bytes);
         self.size = self.size.saturating_add(bytes.len() as u64);
-        self.file.write_all(bytes)?;
-        self.unfinished.grown(bytes.len())
+        let result = self.file.write_all(bytes).and_then(|()| self.unfinished.grown(bytes.len()));
+        self.has_failed = result.is_err();
+        result
     }
 
     fn put_part(&mut self, part: &[u8]) -> io::Result<()> {

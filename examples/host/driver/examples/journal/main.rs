@@ -12,17 +12,20 @@
 #[cfg(all(test, feature = "simulation"))]
 mod glue;
 mod server;
+mod state;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
-use raft_core::{ConfChangeV2, ConfState, Config, NodeId};
-use raft_disk::{DiskStorage, Identity, Options};
+use raft_core::{ConfChangeV2, ConfState, Config, NodeId, SnapshotStatus};
+use raft_disk::{DiskStorage, Identity, Options, Outgoing};
 
 use server::{Input, Limits, Output, Result, Server};
+use state::Journal;
 
 /// Low enough to see snapshot files. A real service takes a snapshot after thousands of entries.
 const LIMITS: Limits = Limits { snapshot_every: 4, timeout: 50 };
@@ -50,8 +53,13 @@ fn bootstrap(dir: &Path, id: NodeId, voters: &[NodeId]) -> Result<()> {
 }
 
 fn start(dir: &Path, id: NodeId) -> Result<Server> {
-    let config = Config::new(id, RandomState::new().hash_one(id));
-    Server::start(config, DiskStorage::open(dir, &identity(id), Options::default())?, LIMITS)
+    let mut disk = DiskStorage::open(dir, &identity(id), Options::default())?;
+    disk.set_streaming(true);
+    let file = File::options().read(true).write(true).create(true).truncate(true).open(dir.join("journal"))?;
+    let mut config = Config::new(id, RandomState::new().hash_one(id));
+    // The transport reports the end of each stream, so the leader needn't guess when a long one has failed.
+    config.snapshot_retry_ticks = 36_000;
+    Server::start(config, disk, Journal::new(file), LIMITS)
 }
 
 struct Cluster(BTreeMap<NodeId, Server>);
@@ -102,24 +110,38 @@ impl Cluster {
 
     /// Delivers an input and all messages that it causes. Returns the result if it is a read.
     fn deliver(&mut self, to: NodeId, input: Input) -> Result<Vec<u8>> {
-        let (mut queue, mut result) = (VecDeque::from([(to, input)]), Ok(Vec::new()));
-        while let Some((to, input)) = queue.pop_front() {
-            let Some(server) = self.0.get_mut(&to) else {
+        let (mut queue, mut result) = (VecDeque::from([(to, input)]), Vec::new());
+        while let Some((id, input)) = queue.pop_front() {
+            let Some(server) = self.0.get_mut(&id) else {
                 let Input::Message(message) = input else { return Err("there is no such node".into()) };
-                queue.push_back((message.from, Input::Unreachable(to)));
+                queue.push_back((message.from, Input::Unreachable(id)));
                 continue;
             };
+            let mut outputs = Vec::new();
             server.handle(input)?;
-            server.work(|output| match output {
-                Output::Message(message) => queue.push_back((message.to, Input::Message(message))),
-                Output::Written(0) => eprintln!("the fourth node is added"),
-                Output::Written(request) => eprintln!("word {request} is committed"),
-                Output::Read(_request, journal) => result = Ok(journal),
-                Output::Failed(request) | Output::Unknown(request) => {
-                    result = Err(format!("request {request} wasn't confirmed").into());
+            server.work(|output| outputs.push(output))?;
+            for output in outputs {
+                match output {
+                    Output::Send(Outgoing::Message(it)) => queue.push_back((it.to, Input::Message(it))),
+                    Output::Send(Outgoing::Stream(stream)) => {
+                        let (peer, mut status) = (stream.message().to, SnapshotStatus::Failed);
+                        let inbox = self.0.get(&peer).map(|server| server.node.storage().inbox());
+                        if let Some(Ok(message)) = inbox.map(|inbox| inbox.receive(stream)) {
+                            queue.push_back((peer, Input::Message(message)));
+                            status = SnapshotStatus::Finished;
+                        }
+                        queue.push_back((id, Input::Streamed(peer, status)));
+                    }
+                    Output::Save(save) => queue.push_back((id, save.run()?)),
+                    Output::Written(0) => eprintln!("the fourth node is added"),
+                    Output::Written(request) => eprintln!("word {request} is committed"),
+                    Output::Read(_request, journal) => journal.write_to(&mut result)?,
+                    Output::Failed(request) | Output::Unknown(request) => {
+                        return Err(format!("request {request} wasn't confirmed").into());
+                    }
                 }
-            })?;
+            }
         }
-        result
+        Ok(result)
     }
 }

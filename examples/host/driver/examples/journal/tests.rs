@@ -26,27 +26,42 @@ fn the_journal_survives_a_restart_and_a_lost_disk() -> Result<()> {
     fs::remove_dir_all(dir.path().join("2"))?;
     let mut cluster = Cluster::start(dir.path())?;
     assert_eq!(cluster.append(&["f".to_owned()])?, "a\nb\nc\nd\ne\nf\n");
-    assert!(cluster.0.values().all(|server| server.journal == b"a\nb\nc\nd\ne\nf\n"));
+    for id in cluster.0.keys() {
+        assert_eq!(fs::read_to_string(dir.path().join(format!("{id}/journal")))?, "a\nb\nc\nd\ne\nf\n");
+    }
     Ok(())
 }
 
-#[test]
-fn a_damaged_snapshot_is_refused_and_replaced() -> Result<()> {
-    use raft_core::{Index, Storage, StorageError};
-    let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
-    let mut node = new_cluster(dir.path())?.0.remove(&id).unwrap().node;
-    DiskStorage::compact(&mut node, b"state")?;
-    let mut files = fs::read_dir(dir.path().join("1"))?.flatten();
-    let path = files.find(|file| file.file_name().to_string_lossy().starts_with("snapshot-")).unwrap().path();
+/// Flips a bit in the middle of the file whose name has this prefix.
+fn damage(dir: &Path, prefix: &str) -> Result<()> {
+    let mut files = fs::read_dir(dir)?.flatten();
+    let path = files.find(|file| file.file_name().to_string_lossy().starts_with(prefix)).unwrap().path();
     let mut content = fs::read(&path)?;
-    *content.last_mut().unwrap() ^= 1;
-    fs::write(path, content)?;
+    let middle = content.len() / 2;
+    content[middle] ^= 1;
+    Ok(fs::write(path, content)?)
+}
 
-    assert!(matches!(node.storage().read_snapshot(), Err(DiskError::Corrupt { .. })));
-    let damaged = node.storage().snapshot(Index::ZERO, id);
-    assert!(matches!(damaged, Err(StorageError::SnapshotTemporarilyUnavailable)));
-    DiskStorage::compact(&mut node, b"state")?;
-    assert_eq!(node.storage().snapshot(Index::ZERO, id)?.data, "state");
+#[test]
+fn a_leader_replaces_its_damaged_snapshot_for_a_wiped_node() -> Result<()> {
+    let (dir, word) = (tempfile::tempdir()?, "a".repeat(1_000));
+    let mut cluster = new_cluster(dir.path())?;
+    let journal = cluster.append(&[word])?;
+    let leader = cluster.leader()?;
+    // After these, the snapshot is at the end of the log.
+    while cluster.0[&leader].node.storage().snapshot_index() < cluster.0[&leader].node.applied_index() {
+        cluster.deliver(leader, Input::Write(1, "".into()))?;
+    }
+    damage(&dir.path().join(leader.to_string()), "snapshot-")?;
+
+    let wiped = NodeId::try_from(leader.get() % 3 + 1)?;
+    let wiped_dir = dir.path().join(wiped.to_string());
+    cluster.0.remove(&wiped);
+    fs::remove_dir_all(&wiped_dir)?;
+    cluster.0.insert(wiped, start(&wiped_dir, wiped)?);
+    assert_eq!(cluster.leader()?, leader);
+    assert_eq!(fs::read_to_string(wiped_dir.join("journal"))?, journal);
+    assert_eq!(cluster.0[&leader].node.storage().read_snapshot()?.unwrap().data, journal);
     Ok(())
 }
 
@@ -58,28 +73,6 @@ fn a_forgotten_bootstrap_can_be_added_but_not_changed() -> Result<()> {
     let refusal = bootstrap(&dir.path().join("1"), id, &[id]).unwrap_err();
     assert!(matches!(refusal.downcast_ref(), Some(DiskError::AlreadyBootstrapped { .. })), "{refusal}");
     assert_eq!(start(&dir.path().join("1"), id)?.node.inspect().conf_state().voters.len(), 3);
-    Ok(())
-}
-
-#[test]
-fn compact_is_refused_before_advance() -> Result<()> {
-    let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
-    bootstrap(dir.path(), id, &[id])?;
-    let (mut node, mut refusals) = (start(dir.path(), id)?.node, 0);
-    node.campaign()?;
-    while node.has_ready() {
-        let ready = node.ready();
-        node.storage_mut().persist(&ready)?;
-        if !ready.committed_entries.is_empty() {
-            let early = DiskStorage::compact(&mut node, b"early");
-            assert!(matches!(early, Err(DiskError::CompactBeforeAdvance { .. })), "{early:?}");
-            refusals += 1;
-        }
-        node.advance(ready)?;
-    }
-    assert_eq!((refusals, node.storage().read_snapshot()?), (1, None));
-    DiskStorage::compact(&mut node, b"state")?;
-    assert_eq!(node.storage().snapshot_index(), node.commit_index());
     Ok(())
 }
 
@@ -106,7 +99,7 @@ fn requests_to_a_partitioned_leader_end() -> Result<()> {
     let requests = [Input::Change(1, change.clone()), Input::Change(2, change), Input::Write(3, "a".into())];
     for input in requests.into_iter().chain((0..=LIMITS.timeout).map(|_| Input::Tick)) {
         server.handle(input)?;
-        server.work(|output| replies.extend(Some(output).filter(|it| !matches!(it, Output::Message(_)))))?;
+        server.work(|output| replies.extend(Some(output).filter(|it| !matches!(it, Output::Send(_)))))?;
     }
     assert!(matches!(replies[..], [Output::Failed(2), Output::Unknown(1), Output::Unknown(3)]));
     Ok(())
