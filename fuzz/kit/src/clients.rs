@@ -1,6 +1,6 @@
 //! The clients' requests, and the checks of their replies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{Index, NodeId};
@@ -64,8 +64,13 @@ pub(crate) struct Clients {
     /// The number of further bytes in the next command.
     pub(crate) padding: usize,
     attempts: BTreeMap<Bytes, Attempts>,
-    waiting: BTreeMap<u64, (NodeId, Request)>,
-    requests: u64,
+    waiting: BTreeMap<(u64, NodeId), Request>,
+    /// The highest number of a request, and the nodes that have got it since their start.
+    number: u64,
+    numbered: BTreeSet<NodeId>,
+    /// Whether a request takes that number again if its node hasn't got it. A server's own counters collide
+    /// only now and then, but these numbers do so as often as they can.
+    pub(crate) reuses_numbers: bool,
     pub(crate) summary: Summary,
 }
 
@@ -112,22 +117,42 @@ impl Clients {
     }
 
     fn begin(&mut self, node: NodeId, request: Request) -> u64 {
-        self.requests += 1;
-        self.waiting.insert(self.requests, (node, request));
-        self.requests
+        // Number 0 is never used, so a loop may take it for its own requests.
+        if !self.reuses_numbers || self.number == 0 || self.numbered.contains(&node) {
+            self.number += 1;
+            self.numbered.clear();
+        }
+        self.numbered.insert(node);
+        self.waiting.insert((self.number, node), request);
+        self.number
     }
 
     pub(crate) fn on_crash(&mut self, node: NodeId) {
-        self.waiting.retain(|_, (asked, _)| *asked != node);
+        self.waiting.retain(|(_, asked), _| *asked != node);
+        self.numbered.remove(&node);
     }
 
     pub(crate) fn on_reply<L: EventLoop>(
         &mut self,
+        node: NodeId,
         number: u64,
         reply: &Reply,
         history: &History<L>,
     ) -> Verdict {
-        match (self.waiting.remove(&number).map(|(_, request)| request), reply) {
+        let advice = "Other nodes and earlier processes may use the same number: see \"Request numbers\" in the \
+                      docs of `Input`";
+        self.check_reply(node, number, reply, history)
+            .map_err(|it| if self.reuses_numbers { it.note(advice) } else { it })
+    }
+
+    fn check_reply<L: EventLoop>(
+        &mut self,
+        node: NodeId,
+        number: u64,
+        reply: &Reply,
+        history: &History<L>,
+    ) -> Verdict {
+        match (self.waiting.remove(&(number, node)), reply) {
             (Some(Request::Write(command)), Reply::Written | Reply::Value(_)) => {
                 require!(
                     history.commands.contains_key(&command),
@@ -212,7 +237,7 @@ impl Clients {
 
     /// Checks that no request to one of these nodes waits.
     pub(crate) fn check_answered(&self, is_member: impl Fn(NodeId) -> bool) -> Verdict {
-        for (number, (node, request)) in &self.waiting {
+        for ((number, node), request) in &self.waiting {
             let duty =
                 if matches!(request, Request::Write(_)) { Duty::AnswerWrites } else { Duty::AnswerReads };
             require!(!is_member(*node), duty, "node {node} hasn't replied to request {number}");

@@ -32,6 +32,8 @@ pub(crate) struct Cluster<L: EventLoop> {
     pub(crate) loss: Option<u8>,
     /// The future events with their nodes, sorted by time.
     events: VecDeque<(u64, usize, Event)>,
+    /// The messages that the network holds back, with their senders.
+    delayed: Vec<(usize, Box<Message>)>,
     now: u64,
     seed: u64,
     rng: Rng,
@@ -40,7 +42,8 @@ pub(crate) struct Cluster<L: EventLoop> {
 impl<L: EventLoop> Cluster<L> {
     pub(crate) fn new(seed: u64, machines: Vec<Machine>, shared: Shared<L>) -> Cluster<L> {
         let (processes, events) = (machines.iter().map(|_| None).collect(), VecDeque::new());
-        Cluster { machines, processes, shared, loss: None, events, now: 0, seed, rng: Rng::with_seed(seed) }
+        let (delayed, rng) = (Vec::new(), Rng::with_seed(seed));
+        Cluster { machines, processes, shared, loss: None, events, delayed, now: 0, seed, rng }
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -81,6 +84,13 @@ impl<L: EventLoop> Cluster<L> {
         self.loss = None;
         self.machines.iter_mut().for_each(|machine| machine.is_connected = true);
         (0..self.size()).try_for_each(|at| if self.machines[at].starts > 0 { self.start(at) } else { Ok(()) })
+    }
+
+    /// Lets the delayed messages arrive before all others, in their order.
+    pub(crate) fn release(&mut self) {
+        for (from, message) in std::mem::take(&mut self.delayed) {
+            self.schedule(0, place(message.to), Event::Arrival { from, message });
+        }
     }
 
     /// Changes a node if it runs, and lets it take a turn if one is due.
@@ -141,6 +151,10 @@ impl<L: EventLoop> Cluster<L> {
             message.to
         );
         if !self.is_open(from, to) {
+            return Ok(());
+        }
+        if self.process(from).is_some_and(|it| it.is_delayed) {
+            self.delayed.push((from, message));
             return Ok(());
         }
         let Some(percent) = self.loss else {

@@ -5,6 +5,7 @@ use std::iter::repeat_with;
 use fastrand::Rng;
 
 use crate::hash::mix_bytes;
+use crate::plan::Target::{Follower, Leader, Node};
 use crate::plan::{Action, MAX_PADDING, Plan, Step};
 use crate::random::AnyIndex;
 
@@ -131,13 +132,13 @@ fn plan(seed: u64, salt: u64, size: u8, episodes: impl Iterator<Item = Vec<Step>
     steps.extend(LIMITS.map(Limit).get(rng.index(..9)));
     steps.push(Step::Commands(salt));
     // A short run must pass the round number too.
-    let first = if matches!(steps[..], [Begin(_), ..]) { Flood(14) } else { On(Action::Write, None) };
+    let first = if matches!(steps[..], [Begin(_), ..]) { Flood(14) } else { On(Action::Write, Leader) };
     // Most runs begin without faults, where the cause of a failure is clearest.
     if rng.u8(..8) != 7 || size < 5 {
         steps.extend([Elect, first, Wait(1)]);
     }
     match size {
-        0 => steps.extend([Pad(MAX_PADDING), On(Action::Write, None), Settle]),
+        0 => steps.extend([Pad(MAX_PADDING), On(Action::Write, Leader), Settle]),
         1 | 2 => steps.extend([Flood(30), Wait(1)].repeat(9)),
         3 | 4 => steps.push(Pad(70_000)),
         _ => {}
@@ -159,12 +160,12 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
     };
     use Step::{Elect, Flood, Heal, Lose, On, Pad, Resume, Settle, Wait};
 
-    let nodes = [None, Some(0), Some(1), Some(2), None, Some(3), Some(4), Some(0), Some(1), Some(2)];
+    let nodes = [Leader, Node(0), Node(1), Node(2), Leader, Node(3), Node(4), Node(0), Node(1), Node(2)];
     let (node, amount) =
         (nodes[usize::from(node) % nodes.len()], [1, 1, 2, 3, 5, 12][usize::from(amount % 6)]);
-    let (write, writes) = (On(Write, None), vec![On(Write, None); amount.into()]);
+    let (write, writes) = (On(Write, Leader), vec![On(Write, Leader); amount.into()]);
     let disk_fault = |fault| vec![On(fault, node), write, Wait(1), Flood(amount), Wait(1), Elect];
-    let voter = node.map(|at| at % 3);
+    let voter = if let Node(at) = node { Node(at % 3) } else { node };
     // The node's threads have queued work while these steps happen.
     let stalled = |steps: &[Step]| {
         [&[Heal, Elect, On(Stall, voter), write, Wait(1)], steps, &[Resume, Wait(3)]].concat()
@@ -176,7 +177,7 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
             vec![Heal, Elect, On(Isolate, node), On(Pause, node), Elect, write, Wait(1), On(Read, node), Heal]
         }
         2 => vec![On(Write, node), On(Read, node)],
-        3 => vec![write, Wait(1), On(Read, node), On(Repeat, None)],
+        3 => vec![write, Wait(1), On(Read, node), On(Repeat, Leader)],
         4 => vec![Wait(amount)],
         RECOVERY..9 => vec![Heal, Elect, Wait(2)],
         9 | 10 => vec![On(Change, node), Wait(amount)],
@@ -193,7 +194,8 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         20 => [&[On(Isolate, node)], &writes[..], &[Wait(1), Heal, On(Read, node), Wait(1)]].concat(),
         // A leader is deposed with a write that the others have received.
         21 => {
-            let deposed = [Heal, Elect, On(Deafen, None), write, Wait(1), On(Isolate, None), Elect, Wait(12)];
+            let deposed =
+                [Heal, Elect, On(Deafen, Leader), write, Wait(1), On(Isolate, Leader), Elect, Wait(12)];
             [&deposed, &writes[..], &writes[..], &[Wait(1), Heal]].concat()
         }
         22 => disk_fault(FailDirectorySync),
@@ -207,7 +209,7 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         29 if amount > 2 => vec![
             Heal,
             Elect,
-            On(Isolate, None),
+            On(Isolate, Leader),
             Flood(40),
             Elect,
             Wait(12),
@@ -230,8 +232,8 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         32 => vec![
             Heal,
             Elect,
-            On(Stall, None),
-            On(Isolate, None),
+            On(Stall, Leader),
+            On(Isolate, Leader),
             write,
             Flood(4),
             Elect,
@@ -242,14 +244,14 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         // A node learns of a membership change only from a snapshot.
         35 => {
             let missed =
-                [On(Isolate, voter), Elect, On(Change, Some(amount as usize % 3)), Wait(22), Flood(16)];
-            [&[Heal, Elect, On(Change, None), Wait(4)], &missed[..], &[Wait(3), Heal, Wait(8)]].concat()
+                [On(Isolate, voter), Elect, On(Change, Node(amount as usize % 3)), Wait(22), Flood(16)];
+            [&[Heal, Elect, On(Change, Leader), Wait(4)], &missed[..], &[Wait(3), Heal, Wait(8)]].concat()
         }
         // Later requests can hide one that is stuck.
         36 => vec![Settle],
         // A leader is deposed with requests that no other node knows.
         _ => {
-            let deposed = [Heal, Elect, On(Isolate, None), write, write, write, On(Read, None), Elect];
+            let deposed = [Heal, Elect, On(Isolate, Leader), write, write, write, On(Read, Leader), Elect];
             [&deposed, &writes[1..], &[Wait(1), Heal, Wait(2)]].concat()
         }
     }

@@ -35,6 +35,10 @@ pub trait EventLoop: Sized {
     /// Whether the loop vouches for its storage at each start, as plain Raft and raft-rs do. If true, no disk
     /// is wiped, the commit index needn't be stored, and the loop may ignore all errors of `step`.
     const VOUCHES: bool = false;
+    /// Whether the ids of your server's requests are unique across nodes and restarts, as UUIDs are. If true,
+    /// so are the [kit's numbers](Input#request-numbers). It is true by default only for a loop that vouches,
+    /// because raft-rs needs such ids for its reads.
+    const UNIQUE_REQUESTS: bool = Self::VOUCHES;
     /// The number of threads that run in the [background](EventLoop::background).
     const THREADS: usize = 0;
 
@@ -127,6 +131,13 @@ pub trait EventLoop: Sized {
 }
 
 /// An input of an [`EventLoop`]. Ignore variants that you don't know.
+///
+/// # Request numbers
+///
+/// The number of a write or a read is never 0, and is unique only within one process, like a server's
+/// counter. Other nodes get the same numbers, and so does this node after a restart. To recognise its own
+/// request in an entry or a message, a loop must add a random number of its process, such as [`Io::seed`].
+/// If your server's ids are unique by themselves, set [`EventLoop::UNIQUE_REQUESTS`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Input {

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 
-use crate::files::Inode;
+use crate::files::{Inode, Path};
 use crate::recorder::{DiskFault, SharedRecorder};
 
 /// The largest size of a file, in bytes.
@@ -16,20 +16,20 @@ const MAX_SIZE: u64 = 1 << 36;
 pub struct File {
     recorder: SharedRecorder,
     /// The name by which it was opened. The file counts as open while this exists.
-    name: Arc<str>,
+    name: Arc<Path>,
     inode: Inode,
     position: u64,
 }
 
 impl File {
-    pub(crate) fn open(shared: &SharedRecorder, name: &str) -> io::Result<File> {
+    pub(crate) fn open(shared: &SharedRecorder, name: &Path) -> io::Result<File> {
         let mut recorder = shared.lock();
         if !recorder.files.names().contains_key(name) {
             recorder.admit(&[DiskFault::Write, DiskFault::Full], name)?;
             recorder.files.create(name, false);
             recorder.record("creates", name);
         }
-        let (inode, name) = (recorder.find(name)?, Arc::from(name));
+        let (inode, name) = (recorder.find(name)?, Arc::new(name.clone()));
         recorder.open.push((inode, Arc::downgrade(&name)));
         Ok(File { recorder: shared.clone(), name, inode, position: 0 })
     }

@@ -1,6 +1,7 @@
-//! A directory that remembers what isn't synced, and so what a crash may leave.
+//! The files of a node, which remember what isn't synced, and so what a crash may leave.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -11,10 +12,34 @@ use crate::pages::Pages;
 use crate::random::AnyIndex;
 
 pub(crate) type Inode = u64;
-type Names = BTreeMap<String, Inode>;
+type Names = BTreeMap<Path, Inode>;
 
-/// An atomic change of names. `None` removes one.
-type Links = Vec<(String, Option<Inode>)>;
+/// The place of a file. A name may contain `/`, so the two parts aren't joined.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Path {
+    /// Empty for the data directory. Any other ends with `/`.
+    pub(crate) directory: Arc<str>,
+    pub(crate) name: Arc<str>,
+}
+
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.directory, self.name)
+    }
+}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.to_string())
+    }
+}
+
+/// An atomic change of one or two names in one directory. `None` removes one.
+type Links = Vec<(Path, Option<Inode>)>;
+
+fn directory_of(links: &Links) -> &str {
+    &links[0].0.directory
+}
 
 fn link(names: &mut Names, links: &Links) {
     for (name, inode) in links {
@@ -25,7 +50,7 @@ fn link(names: &mut Names, links: &Links) {
     }
 }
 
-/// A node's directory. Clones share the contents.
+/// A node's directories. Clones share the contents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     names: Arc<Names>,
@@ -53,10 +78,11 @@ impl Files {
         self.contents.partition_point(|(it, _)| *it < inode)
     }
 
-    /// Hashes everything that a process can find out about the directory.
+    /// Hashes everything that a process can find out about the files.
     pub(crate) fn digest(&self) -> u64 {
-        let add = |hash, (name, inode): (&String, &Inode)| {
-            mix_bytes(mix(hash, self.contents(*inode).digest()), name.as_bytes())
+        let add = |hash, (path, inode): (&Path, &Inode)| {
+            let hash = mix_bytes(mix(hash, self.contents(*inode).digest()), path.directory.as_bytes());
+            mix_bytes(mix(hash, path.directory.len() as u64), path.name.as_bytes())
         };
         self.names.iter().fold(0, add)
     }
@@ -84,11 +110,11 @@ impl Files {
     }
 
     /// Creates a file. The name of a store is durable at once, because a database sees to that.
-    pub(crate) fn create(&mut self, name: &str, is_store: bool) -> Inode {
+    pub(crate) fn create(&mut self, name: &Path, is_store: bool) -> Inode {
         self.last_inode += 1;
         self.contents.push((self.last_inode, Arc::default()));
         self.file(self.last_inode).is_store = is_store;
-        let links = vec![(name.to_owned(), Some(self.last_inode))];
+        let links = vec![(name.clone(), Some(self.last_inode))];
         if is_store && self.unsynced_links.iter().all(|links| links.iter().all(|(it, _)| it != name)) {
             link(Arc::make_mut(&mut self.names), &links);
             link(Arc::make_mut(&mut self.synced_names), &links);
@@ -98,11 +124,11 @@ impl Files {
         self.last_inode
     }
 
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.change_names(vec![(name.to_owned(), None)]);
+    pub(crate) fn remove(&mut self, name: &Path) {
+        self.change_names(vec![(name.clone(), None)]);
     }
 
-    pub(crate) fn rename(&mut self, inode: Inode, from: &str, to: &str) {
+    pub(crate) fn rename(&mut self, inode: Inode, from: &Path, to: &Path) {
         if from == to {
             return;
         }
@@ -110,7 +136,7 @@ impl Files {
             self.file(inode).succeed(&old);
         }
         self.file(inode).is_renamed = true;
-        self.change_names(vec![(from.to_owned(), None), (to.to_owned(), Some(inode))]);
+        self.change_names(vec![(from.clone(), None), (to.clone(), Some(inode))]);
     }
 
     fn change_names(&mut self, links: Links) {
@@ -118,11 +144,20 @@ impl Files {
         self.unsynced_links.push(Arc::new(links));
     }
 
-    /// Syncs the names, and frees the files that have none and aren't open.
-    pub(crate) fn sync_directory(&mut self, is_open: impl Fn(Inode) -> bool) {
+    /// Syncs the names in one directory.
+    pub(crate) fn sync_directory(&mut self, directory: &str, is_open: impl Fn(Inode) -> bool) {
         self.syncs += 1;
-        (self.synced_names, self.unsynced_links) = (Arc::clone(&self.names), Vec::new());
-        self.contents.retain(|(inode, _)| is_open(*inode) || self.names.values().any(|it| it == inode));
+        for links in self.unsynced_links.extract_if(.., |links| directory_of(links) == directory) {
+            link(Arc::make_mut(&mut self.synced_names), &links);
+        }
+        self.free(is_open);
+    }
+
+    /// Frees the files that aren't open, and that have no name now or after any crash.
+    fn free(&mut self, is_open: impl Fn(Inode) -> bool) {
+        let linked = self.unsynced_links.iter().flat_map(|links| links.iter().filter_map(|(_, it)| *it));
+        let named = Vec::from_iter(self.synced_names.values().copied().chain(linked));
+        self.contents.retain(|(inode, _)| is_open(*inode) || named.contains(inode));
     }
 
     pub(crate) fn has_unsynced_names(&self) -> bool {
@@ -132,8 +167,12 @@ impl Files {
     /// Names everything that isn't durable.
     pub(crate) fn unsynced(&self) -> Vec<String> {
         let files = self.names.iter().filter(|(_, inode)| !self.contents(**inode).is_durable());
-        let directory = self.has_unsynced_names().then(|| "the directory".to_owned());
-        files.map(|(name, _)| format!("{name:?}")).chain(directory).collect()
+        let directories = BTreeSet::from_iter(self.unsynced_links.iter().map(|links| directory_of(links)));
+        let directories = directories.into_iter().map(|it| match it {
+            "" => "the directory".to_owned(),
+            _ => format!("the directory {it:?}"),
+        });
+        files.map(|(name, _)| format!("{name:?}")).chain(directories).collect()
     }
 
     /// Returns whether a file was renamed, although it was never synced.
@@ -150,7 +189,9 @@ impl Files {
         let mut left = self.clone();
         if !matches!(loss, Loss::Nothing) {
             left.names = self.names_after(loss, &mut rng);
-            left.sync_directory(|_| false);
+            (left.synced_names, left.unsynced_links) = (Arc::clone(&left.names), Vec::new());
+            left.syncs += 1;
+            left.free(|_| false);
         }
         for (_, file) in left.contents.iter_mut().filter(|(_, file)| !file.is_durable()) {
             Arc::make_mut(file).crash(loss, &mut rng.fork());

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_core::{Body, HardState, Index, LogPosition, Message, RawNode, Storage, StorageError};
+use raft_core::{Body, HardState, Index, LogPosition, Message, NodeId, RawNode, Storage, StorageError};
 
 use crate::clients::Clients;
 use crate::contents::Loss;
@@ -255,10 +255,14 @@ impl Monitor {
 }
 
 /// Checks a turn's replies to clients, and the snapshots that it has sent.
-pub(crate) fn check_output<L: EventLoop>(record: &Record<'_>, shared: &mut Shared<L>) -> Verdict {
+pub(crate) fn check_output<L: EventLoop>(
+    node: NodeId,
+    record: &Record<'_>,
+    shared: &mut Shared<L>,
+) -> Verdict {
     for effect in &record.effects {
         match effect {
-            Effect::Reply(number, reply) => shared.clients.on_reply(*number, reply, &shared.history)?,
+            Effect::Reply(number, reply) => shared.clients.on_reply(node, *number, reply, &shared.history)?,
             Effect::Send(message) => {
                 let Body::InstallSnapshot(install) = &message.body else { continue };
                 let (history, metadata) = (&shared.history, &install.snapshot.metadata);

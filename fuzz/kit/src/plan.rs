@@ -32,9 +32,10 @@ pub(crate) enum Action {
     Fill,
     Shorten,
     Stall,
+    Delay,
 }
 
-const ACTIONS: [(Action, &str); 18] = [
+const ACTIONS: [(Action, &str); 19] = [
     (Action::Write, "write"),
     (Action::Repeat, "repeat"),
     (Action::Read, "read"),
@@ -53,12 +54,22 @@ const ACTIONS: [(Action, &str); 18] = [
     (Action::Fill, "fill"),
     (Action::Shorten, "shorten"),
     (Action::Stall, "stall"),
+    (Action::Delay, "delay"),
 ];
+
+/// The node that an action concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Leader,
+    /// The first running voter other than the leader.
+    Follower,
+    /// The node with this number, from 0.
+    Node(usize),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// An action on the node with this number, from 0, or on the leader.
-    On(Action, Option<usize>),
+    On(Action, Target),
     Wait(u8),
     Elect,
     Lose(u8),
@@ -66,6 +77,7 @@ pub(crate) enum Step {
     Begin(u32),
     Limit(u32),
     Commands(u64),
+    ReuseNumbers,
     Lag,
     Resume,
     Settle,
@@ -75,13 +87,15 @@ pub(crate) enum Step {
 
 /// The requests and faults of a run. Its text, such as `seed 7, elect, write leader, crash 2`, can be parsed.
 ///
-/// A node is an id from 1 to 5, or `leader`. Steps that aren't possible at their moment are skipped.
+/// A node is an id from 1 to 5, `leader`, or `follower` for the first other voter that runs. Steps that
+/// aren't possible at their moment are skipped.
 ///
 /// | step | effect |
 /// |---|---|
 /// | `seed N` | comes first, and decides timeouts, delays and what a crash loses |
 /// | `begin N`, `limit N` | come next: the cluster [begins](crate::EventLoop::empty_snapshot) at index N, and sizes are [limited](crate::Io::limit) to N bytes |
 /// | `commands N` | follows these, and varies [`Command::rng`](crate::Command::rng) in the whole run |
+/// | `reuse-numbers` | from now on, the [numbers of requests](crate::Input#request-numbers) repeat on other nodes and after a restart |
 /// | `wait N` | N tenths of an election timeout pass, at most 255 |
 /// | `elect` | time passes until a connected node leads, at most five election timeouts |
 /// | `write NODE`, `repeat NODE`, `read NODE` | a client sends a new command, its last one, or a read |
@@ -98,6 +112,7 @@ pub(crate) enum Step {
 /// | `wipe NODE` | it restarts with an empty disk, if the cluster can recover from that |
 /// | `isolate NODE` | it is partitioned from all others |
 /// | `deafen NODE` | it still sends messages, but receives none |
+/// | `delay NODE` | the messages that it sends before `heal` stay in flight until `resume` |
 /// | `batch NODE` | it gets several inputs in each turn |
 /// | `pause NODE` | its clock stops, unless it uses leases |
 /// | `lose N` | the network loses N percent of the messages, and delays and duplicates others |
@@ -135,8 +150,9 @@ impl fmt::Display for Plan {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Step::On(action, None) => write!(f, "{} leader", ACTIONS[action as usize].1),
-            Step::On(action, Some(at)) => write!(f, "{} {}", ACTIONS[action as usize].1, at + 1),
+            Step::On(action, Target::Leader) => write!(f, "{} leader", ACTIONS[action as usize].1),
+            Step::On(action, Target::Follower) => write!(f, "{} follower", ACTIONS[action as usize].1),
+            Step::On(action, Target::Node(at)) => write!(f, "{} {}", ACTIONS[action as usize].1, at + 1),
             Step::Wait(time) => write!(f, "wait {time}"),
             Step::Lose(percent) => write!(f, "lose {percent}"),
             Step::Begin(index) => write!(f, "begin {index}"),
@@ -146,6 +162,7 @@ impl fmt::Display for Step {
             Step::Flood(writes) => write!(f, "flood {writes}"),
             Step::Settle => f.write_str("settle"),
             Step::Resume => f.write_str("resume"),
+            Step::ReuseNumbers => f.write_str("reuse-numbers"),
             Step::Lag => f.write_str("lag"),
             Step::Elect => f.write_str("elect"),
             Step::Heal => f.write_str("heal"),
@@ -194,6 +211,7 @@ fn parse_step(text: &str) -> Option<Step> {
         ["heal"] => Step::Heal,
         ["settle"] => Step::Settle,
         ["resume"] => Step::Resume,
+        ["reuse-numbers"] => Step::ReuseNumbers,
         ["lag"] => Step::Lag,
         ["begin", index] => Step::Begin(index.parse().ok().filter(|index| *index > 0)?),
         ["limit", bytes] => Step::Limit(bytes.parse().ok().filter(|bytes| *bytes > 0)?),
@@ -202,8 +220,9 @@ fn parse_step(text: &str) -> Option<Step> {
         ["flood", writes] => Step::Flood(writes.parse().ok()?),
         ["wait", time] => Step::Wait(time.parse().ok()?),
         ["lose", percent] => Step::Lose(percent.parse().ok()?),
-        [word, "leader"] => Step::On(action(word)?, None),
-        [word, id] => Step::On(action(word)?, Some((1..=NODES).position(|it| id.parse() == Ok(it))?)),
+        [word, "leader"] => Step::On(action(word)?, Target::Leader),
+        [word, "follower"] => Step::On(action(word)?, Target::Follower),
+        [word, id] => Step::On(action(word)?, Target::Node((1..=NODES).position(|it| id.parse() == Ok(it))?)),
         _ => return None,
     })
 }

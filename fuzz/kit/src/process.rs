@@ -68,6 +68,8 @@ pub(crate) struct Process<L: EventLoop> {
     pub(crate) is_paused: bool,
     /// Whether messages to the node are lost.
     pub(crate) is_deaf: bool,
+    /// Whether the network holds back the messages that the node sends.
+    pub(crate) is_delayed: bool,
     pub(crate) has_ended: bool,
 }
 
@@ -103,6 +105,7 @@ impl<L: EventLoop> Process<L> {
             batch: 1,
             is_paused: false,
             is_deaf: false,
+            is_delayed: false,
             has_ended: false,
         })
     }
@@ -143,7 +146,8 @@ impl<L: EventLoop> Process<L> {
 
     pub(crate) fn heal(&mut self) {
         self.io.recorder().fault = None;
-        (self.fault, self.batch, self.is_paused, self.is_deaf) = (None, 1, false, false);
+        (self.fault, self.batch) = (None, 1);
+        (self.is_paused, self.is_deaf, self.is_delayed) = (false, false, false);
     }
 
     /// Runs the checks after which the node is of no further use.
@@ -252,8 +256,10 @@ impl<L: EventLoop> Process<L> {
 
     /// Checks a turn. If that fails on a busy node, lets its threads finish, which may show a deeper cause.
     fn check(&mut self, record: &mut Record<'_>, shared: &mut Shared<L>) -> Verdict {
-        let verdict =
-            self.monitor.check(&self.program, record, shared).and_then(|()| check_output(record, shared));
+        let verdict = self
+            .monitor
+            .check(&self.program, record, shared)
+            .and_then(|()| check_output(self.io.id, record, shared));
         if verdict.is_err() && !record.is_idle && !record.has_stopped {
             self.heal();
             if guarded(|| drain(&mut self.program, &self.io)).is_ok() {

@@ -11,7 +11,7 @@ use fastrand::Rng;
 use raft_core::Message;
 
 use crate::contents::{Pairs, tear};
-use crate::files::{Files, Inode};
+use crate::files::{Files, Inode, Path};
 
 /// The reply to a client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Reply {
 pub(crate) enum Effect {
     Send(Box<Message>),
     Reply(u64, Reply),
-    /// An operation, and the directory after it.
+    /// An operation, and the files after it.
     Disk(Operation, Files),
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Recorder {
     pub(crate) has_continued: bool,
     /// The rest of each short write that the loop hasn't continued.
     pub(crate) unwritten: Vec<Vec<u8>>,
-    pub(crate) open: Vec<(Inode, Weak<str>)>,
+    pub(crate) open: Vec<(Inode, Weak<Path>)>,
     /// The pairs of each open store.
     pub(crate) stores: BTreeMap<Inode, Pairs>,
     rng: Rng,
@@ -122,18 +122,26 @@ impl SharedRecorder {
 }
 
 impl Recorder {
-    pub(crate) fn record(&mut self, operation: &'static str, name: &str) {
+    pub(crate) fn record(&mut self, operation: &'static str, name: impl fmt::Display) {
         self.record_bytes(operation, name, None);
     }
 
-    pub(crate) fn record_bytes(&mut self, verb: &'static str, name: &str, bytes: Option<Range<usize>>) {
+    pub(crate) fn record_bytes(
+        &mut self,
+        verb: &'static str,
+        name: impl fmt::Display,
+        bytes: Option<Range<usize>>,
+    ) {
         self.has_continued = self.has_failed;
         if !self.is_copy {
-            self.effects.push(Effect::Disk(Operation { verb, file: name.into(), bytes }, self.files.clone()));
+            self.effects.push(Effect::Disk(
+                Operation { verb, file: name.to_string().into(), bytes },
+                self.files.clone(),
+            ));
         }
     }
 
-    pub(crate) fn find(&self, name: &str) -> io::Result<Inode> {
+    pub(crate) fn find(&self, name: &Path) -> io::Result<Inode> {
         let missing = || io::Error::new(ErrorKind::NotFound, format!("there is no file {name:?}"));
         self.files.names().get(name).copied().ok_or_else(missing)
     }
@@ -147,8 +155,7 @@ impl Recorder {
             .names()
             .iter()
             .find(|(_, it)| **it == inode)
-            .map_or("a removed file", |(name, _)| name)
-            .to_owned()
+            .map_or_else(|| "a removed file".to_owned(), |(name, _)| name.to_string())
     }
 
     /// Counts an operation, and returns whether one of these faults strikes it.
@@ -157,7 +164,7 @@ impl Recorder {
         fault.is_some_and(|(_, spared)| std::mem::replace(spared, spared.saturating_sub(1)) == 0)
     }
 
-    fn fail<T>(&mut self, operation: &'static str, name: &str) -> io::Result<T> {
+    fn fail<T>(&mut self, operation: &'static str, name: impl fmt::Display) -> io::Result<T> {
         self.record(operation, name);
         self.has_failed = true;
         Err(match self.fault.take_if(|(fault, _)| *fault != DiskFault::Full) {
@@ -167,7 +174,7 @@ impl Recorder {
     }
 
     /// Fails if one of these faults strikes a change that is about to be made.
-    pub(crate) fn admit(&mut self, faults: &[DiskFault], name: &str) -> io::Result<()> {
+    pub(crate) fn admit(&mut self, faults: &[DiskFault], name: impl fmt::Display) -> io::Result<()> {
         if self.strikes(faults) { self.fail("gets an error when it changes", name) } else { Ok(()) }
     }
 
@@ -209,15 +216,15 @@ impl Recorder {
         Ok(())
     }
 
-    pub(crate) fn sync_directory(&mut self) -> io::Result<()> {
+    pub(crate) fn sync_directory(&mut self, directory: &str) -> io::Result<()> {
         if self.strikes(&[DiskFault::DirectorySync]) {
-            return self.fail("gets an error when it syncs the directory", "");
+            return self.fail("gets an error when it syncs the directory", directory);
         }
         self.open.retain(|(_, handle)| handle.strong_count() > 0);
         let is_open =
             |inode| self.stores.contains_key(&inode) || self.open.iter().any(|(it, _)| *it == inode);
-        self.files.sync_directory(is_open);
-        self.record("syncs the directory", "");
+        self.files.sync_directory(directory, is_open);
+        self.record("syncs the directory", directory);
         Ok(())
     }
 }

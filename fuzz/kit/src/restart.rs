@@ -46,6 +46,7 @@ impl Identity {
             seed,
             is_new_cluster,
             limit: self.limit,
+            directory: "".into(),
             recorder: SharedRecorder::new(files, seed),
         }
     }

@@ -17,7 +17,7 @@ use crate::io::initial_voters;
 use crate::members::{Members, Set};
 use crate::monitor::Shared;
 use crate::parts::Salt;
-use crate::plan::{Action, NODES, Plan, Step};
+use crate::plan::{Action, NODES, Plan, Step, Target};
 use crate::process::{Fault, Machine, Process};
 use crate::recorder::DiskFault;
 use crate::restart::Identity;
@@ -138,6 +138,12 @@ impl<L: EventLoop> Run<L> {
         leaders.max_by_key(|(_, node)| node.term()).map(|(at, _)| at)
     }
 
+    /// Returns the first running voter other than the leader.
+    fn follower(&self) -> Option<usize> {
+        let (members, leader) = (self.members(), self.leader());
+        (0..NODES).find(|at| members.is_voter(id(*at)) && Some(*at) != leader && self.running(*at).is_some())
+    }
+
     /// Returns whether all members run, have full standing and have applied the last membership change.
     fn is_stable(&self) -> bool {
         let (members, change) = (self.members(), self.cluster.shared.history.newest().change);
@@ -150,9 +156,13 @@ impl<L: EventLoop> Run<L> {
         let is_fault = matches!(step, Step::Lose(_) | Step::Lag);
         self.is_calm &= !is_fault && !matches!(step, Step::On(action, _) if action != Action::Write);
         match step {
-            Step::On(action, node) => {
-                node.map_or(Ok(()), |at| self.cluster.provide(at))?;
-                if let Some(at) = node.or_else(|| self.leader()).filter(|at| self.running(*at).is_some()) {
+            Step::On(action, target) => {
+                let node = match target {
+                    Target::Leader => self.leader(),
+                    Target::Follower => self.follower(),
+                    Target::Node(at) => self.cluster.provide(at).map(|()| Some(at))?,
+                };
+                if let Some(at) = node.filter(|at| self.running(*at).is_some()) {
                     self.act(action, at)?;
                 }
             }
@@ -162,6 +172,7 @@ impl<L: EventLoop> Run<L> {
                 let last = self.leader().and_then(|at| self.running(at)).map(|it| it.monitor.view.last);
                 self.perform(Step::Resume)?;
                 self.perform(Step::Heal)?;
+                // A node may have sent more between these two steps.
                 self.settle()?;
                 if let Some(last) = last.filter(|_| self.is_calm) {
                     let is_committed = self.cluster.shared.history.check_committed(last).is_ok();
@@ -173,10 +184,13 @@ impl<L: EventLoop> Run<L> {
                 }
             }
             Step::Resume => {
+                self.cluster.release();
                 for at in 0..self.cluster.size() {
                     self.cluster.call(at, |process| process.scheduler.resume())?;
                 }
+                self.cluster.release();
             }
+            Step::ReuseNumbers => self.cluster.shared.clients.reuses_numbers = !L::UNIQUE_REQUESTS,
             Step::Lag => self.cluster.shared.threads_lag = true,
             Step::Pad(bytes) => self.cluster.shared.clients.padding = bytes as usize,
             Step::Flood(count) => self.flood(count)?,
@@ -239,6 +253,10 @@ impl<L: EventLoop> Run<L> {
             Action::Deafen => {
                 self.note(format!("node {node} stops receiving messages"));
                 self.cluster.call(at, |process| process.is_deaf = true)?;
+            }
+            Action::Delay => {
+                self.note(format!("the network begins to delay the messages of node {node}"));
+                self.cluster.call(at, |process| process.is_delayed = true)?;
             }
             Action::Batch => self.cluster.call(at, |process| process.batch = BATCH)?,
             _ => {}
@@ -319,8 +337,8 @@ impl<L: EventLoop> Run<L> {
     /// Repairs the cluster, and demands progress: first without new requests, which could hide a stuck one.
     fn finish(&mut self) -> Verdict<Summary> {
         self.perform(Step::Settle)?;
-        self.perform(Step::On(Action::Write, None))?;
-        self.perform(Step::On(Action::Read, None))?;
+        self.perform(Step::On(Action::Write, Target::Leader))?;
+        self.perform(Step::On(Action::Read, Target::Leader))?;
         self.settle()?;
         let Shared { history, clients, .. } = &self.cluster.shared;
         clients.check_effects(history)?;
@@ -372,6 +390,11 @@ impl<L: EventLoop> Run<L> {
             });
             require!(has_caught_up, Duty::Drive, "node {id} hasn't caught up with the leader");
         }
-        self.cluster.shared.clients.check_answered(|id| members.contains(id))
+        self.cluster.shared.clients.check_answered(|id| members.contains(id)).map_err(|it| {
+            let advice = "A forwarded write can be lost without any notice. Track it with `Pending`, or give \
+                          each node a timeout";
+            let forwards = leader.node().inspect().config().forward_proposals;
+            if forwards && it.duty == Some(Duty::AnswerWrites) { it.note(advice) } else { it }
+        })
     }
 }

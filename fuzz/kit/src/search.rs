@@ -11,7 +11,7 @@ use crate::duty::Duty;
 use crate::episodes::tour;
 use crate::event_loop::EventLoop;
 use crate::finding::Finding;
-use crate::plan::{Action, Plan, Step};
+use crate::plan::{Action, Plan, Step, Target};
 use crate::run::run;
 
 /// The most runs that shrinking takes.
@@ -156,10 +156,10 @@ fn diagnose<L: EventLoop>(plan: &Plan, checked: &Rc<Checked>) -> Result<Summary,
 fn plainer<L: EventLoop>(duty: Duty) -> Option<(Duty, Vec<Step>)> {
     use Step::{Elect, Lag, On, Wait};
 
-    let write = On(Action::Write, None);
+    let write = On(Action::Write, Target::Leader);
     match duty {
         Duty::CreateAtomically => {
-            Some((Duty::DropTornWrite, [Elect, On(Action::Tear, None), write, Wait(1)].repeat(20)))
+            Some((Duty::DropTornWrite, [Elect, On(Action::Tear, Target::Leader), write, Wait(1)].repeat(20)))
         }
         Duty::TruncateConflicts if L::THREADS > 0 => {
             Some((Duty::KeepWriteOrder, [Elect, Lag, write, write, Wait(1)].repeat(4)))

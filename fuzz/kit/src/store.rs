@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::contents::Pairs;
-use crate::files::Inode;
+use crate::files::{Inode, Path};
 use crate::recorder::{DiskFault, SharedRecorder};
 
 /// The length that stands for the value of a deleted key.
@@ -26,12 +26,12 @@ const DELETED: u32 = u32::MAX;
 #[derive(Clone, Debug)]
 pub struct Store {
     recorder: SharedRecorder,
-    name: Arc<str>,
+    name: Path,
     inode: Inode,
 }
 
 impl Store {
-    pub(crate) fn open(shared: &SharedRecorder, name: &str) -> io::Result<Store> {
+    pub(crate) fn open(shared: &SharedRecorder, name: &Path) -> io::Result<Store> {
         let mut recorder = shared.lock();
         let inode = recorder.find(name).unwrap_or_else(|_| recorder.files.create(name, true));
         if !recorder.stores.contains_key(&inode) {
@@ -43,7 +43,7 @@ impl Store {
             }
             recorder.stores.insert(inode, pairs);
         }
-        Ok(Store { recorder: shared.clone(), name: name.into(), inode })
+        Ok(Store { recorder: shared.clone(), name: name.clone(), inode })
     }
 
     /// Returns the value of a key.

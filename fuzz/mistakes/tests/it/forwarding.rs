@@ -1,17 +1,31 @@
-//! The kit accepts a loop that answers writes on any node, with `commit_on_followers`.
+//! A loop that answers writes on any node, with `commit_on_followers` and an envelope of its own.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::mem::take;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use raft_core::proto::wire;
 use raft_core::{Config, Index, MemoryStorage, Pending, RawNode, ReadMode, Ready, RoleKind};
-use raft_kit::{Command, EventLoop, Input, Io, Reply, Store};
+use raft_kit::{Command, Duty, EventLoop, Input, Io, Plan, Reply, Store};
+
+use crate::short_report;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mistake {
+    None,
+    NoTimeout,
+    /// It takes any entry with the number of a waiting request for its own.
+    NoOrigin,
+    /// It also takes those of its earlier processes for its own.
+    NodeAsOrigin,
+}
+
 thread_local! {
+    static MISTAKE: Cell<Mistake> = const { Cell::new(Mistake::None) };
     /// The commit index of the leader that worked last.
     static LEADERS_COMMIT: Cell<Index> = const { Cell::new(Index::ZERO) };
     /// The number of writes that a follower has answered beyond that index.
@@ -19,13 +33,13 @@ thread_local! {
 }
 
 /// Its state is a set, because a forwarded command can arrive twice.
-struct Forwarding {
+struct Forwarding<const UNIQUE_REQUESTS: bool = false> {
     io: Io,
     store: Store,
     node: RawNode<MemoryStorage>,
     commands: BTreeSet<Bytes>,
-    /// The command of each request that waits, and the ticks until it times out.
-    writes: BTreeMap<u64, (Bytes, u32)>,
+    /// The ticks until each write times out.
+    writes: BTreeMap<u64, u32>,
     reads: Pending<u64>,
 }
 
@@ -39,7 +53,16 @@ fn encoded<T>(value: &T, encode: fn(&T, &mut BytesMut)) -> Option<Vec<u8>> {
     Some(buffer.into())
 }
 
-impl Forwarding {
+impl<const UNIQUE_REQUESTS: bool> Forwarding<UNIQUE_REQUESTS> {
+    /// Returns the number by which this process recognises its entries.
+    fn origin(&self) -> u64 {
+        match MISTAKE.get() {
+            Mistake::NoOrigin => 0,
+            Mistake::NodeAsOrigin => self.io.id().get(),
+            Mistake::None | Mistake::NoTimeout => self.io.seed(),
+        }
+    }
+
     fn write(&mut self, ready: &Ready) -> Outcome {
         let replaced = ready.entries.first().map_or(Index::LIMIT, |entry| entry.index);
         let old = self.store.range(key(replaced)..key(Index::LIMIT)).into_iter().map(|(key, _)| (key, None));
@@ -50,12 +73,13 @@ impl Forwarding {
     }
 }
 
-impl EventLoop for Forwarding {
+impl<const UNIQUE_REQUESTS: bool> EventLoop for Forwarding<UNIQUE_REQUESTS> {
     type Storage = MemoryStorage;
     type State = BTreeSet<Bytes>;
 
     const CHECKSUMS: bool = false;
     const SNAPSHOTS: bool = false;
+    const UNIQUE_REQUESTS: bool = UNIQUE_REQUESTS;
 
     fn start(io: Io) -> Outcome<Self> {
         let store = io.database("log")?;
@@ -75,8 +99,8 @@ impl EventLoop for Forwarding {
         match input {
             Input::Tick => {
                 self.node.tick();
-                self.writes.retain(|request, (_, ticks)| {
-                    *ticks -= 1;
+                self.writes.retain(|request, ticks| {
+                    *ticks -= u32::from(MISTAKE.get() != Mistake::NoTimeout);
                     if *ticks == 0 {
                         self.io.reply(*request, Reply::Unknown);
                     }
@@ -86,10 +110,13 @@ impl EventLoop for Forwarding {
             Input::Message(message) => {
                 self.node.step(message).or_else(|it| if it.is_fatal() { Err(it) } else { Ok(()) })?;
             }
-            Input::Write(request, command) => match self.node.propose(command.clone()) {
-                Ok(_) => _ = self.writes.insert(request, (command, 30)),
-                Err(_) => self.io.reply(request, Reply::Failed),
-            },
+            Input::Write(request, command) => {
+                let envelope = [&self.origin().to_be_bytes()[..], &request.to_be_bytes(), &command].concat();
+                match self.node.propose(envelope.into()) {
+                    Ok(_) => _ = self.writes.insert(request, 30),
+                    Err(_) => self.io.reply(request, Reply::Failed),
+                }
+            }
             Input::Read(request) => self.reads.read(&mut self.node, ReadMode::Quorum, request),
             _ => {}
         }
@@ -106,12 +133,15 @@ impl EventLoop for Forwarding {
             self.write(&ready)?;
             ready.persisted_messages.drain(..).for_each(|message| self.io.send(message));
             self.reads.on_ready(&ready);
+            // So only a write that is lost while its leader stays needs the timeout.
+            if ready.soft_state.is_some() {
+                take(&mut self.writes).into_keys().for_each(|request| self.io.reply(request, Reply::Unknown));
+            }
             for entry in &ready.committed_entries {
-                let Some(command) = entry.data() else { continue };
-                self.commands.insert(command.clone());
-                let done = self.writes.iter().filter(|(_, (it, _))| it == command);
-                for request in Vec::from_iter(done.map(|(request, _)| *request)) {
-                    self.writes.remove(&request);
+                let Some(mut data) = entry.data().cloned() else { continue };
+                let (origin, request) = (data.try_get_u64()?, data.try_get_u64()?);
+                self.commands.insert(data);
+                if origin == self.origin() && self.writes.remove(&request).is_some() {
                     ANSWERED_FIRST.set(ANSWERED_FIRST.get() + u32::from(entry.index > LEADERS_COMMIT.get()));
                     self.io.reply(request, Reply::Written);
                 }
@@ -137,6 +167,10 @@ impl EventLoop for Forwarding {
         command.value().to_string().into()
     }
 
+    fn unwrap(data: &Bytes) -> Vec<Bytes> {
+        vec![data.slice(16..)]
+    }
+
     fn apply(commands: &mut BTreeSet<Bytes>, command: &Bytes) {
         commands.insert(command.clone());
     }
@@ -150,4 +184,33 @@ impl EventLoop for Forwarding {
 fn a_follower_may_answer_a_write_before_its_leader_has_committed_it() {
     raft_kit::test::<Forwarding>(0..20);
     assert!(ANSWERED_FIRST.get() > 0);
+}
+
+#[test]
+fn the_short_runs_name_each_mistake_with_forwarded_writes() {
+    for (mistake, duty, advice) in [
+        (Mistake::NoTimeout, Duty::AnswerWrites, "give each node a timeout"),
+        (Mistake::NoOrigin, Duty::MatchWrites, "may use the same number"),
+        (Mistake::NodeAsOrigin, Duty::MatchWrites, "may use the same number"),
+    ] {
+        MISTAKE.set(mistake);
+        let report = short_report::<Forwarding>();
+        let is_named = report.starts_with(&format!("neglected duty `{duty}`"));
+        assert!(is_named && report.contains(advice), "{mistake:?}: {report}");
+    }
+}
+
+#[test]
+fn a_server_with_unique_requests_needs_no_origin() {
+    MISTAKE.set(Mistake::NoOrigin);
+    raft_kit::test::<Forwarding<true>>(0..0);
+}
+
+#[test]
+fn numbers_repeat_only_in_a_plan_that_says_so() {
+    MISTAKE.set(Mistake::NoOrigin);
+    let steps = "elect, wait 2, isolate follower, write follower, heal, write leader";
+    let run = |start| format!("{start}, {steps}").parse::<Plan>().unwrap().run::<Forwarding>();
+    run("seed 0 v3").unwrap();
+    assert_eq!(run("seed 0 v3, reuse-numbers").unwrap_err().duty(), Some(Duty::MatchWrites));
 }

@@ -35,7 +35,9 @@ impl<L: EventLoop> EventLoop for Watched<L> {
 
     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
         COPIES.set(COPIES.get() + u64::from(io.is_copy()));
-        io.list().iter().for_each(|name| note(&io.read(name).unwrap()));
+        for directory in [&io, &io.directory("raft")] {
+            directory.list().iter().for_each(|name| note(&directory.read(name).unwrap()));
+        }
         L::start(io).map(Watched)
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
