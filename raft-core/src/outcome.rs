@@ -57,7 +57,7 @@ impl fmt::Display for ForwardEnd {
     }
 }
 
-/// Requests have waited for at least ten election timeouts, because this node is cut off or removed, or no
+/// Requests have waited for at least ten election timeouts, because this node is partitioned or removed, or no
 /// quorum works. They may still succeed. [`Pending`](crate::Pending) gives them up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Overdue {

@@ -68,7 +68,7 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// [on any node](crate::guide::network#writes-on-any-node).
 ///
 /// No request waits forever. It ends once the node has caught up with a leader, even if the cluster is idle.
-/// If the node is cut off or removed, or no quorum works, the request is [overdue](Overdue) after 10 to 25
+/// If the node is partitioned or removed, or no quorum works, the request is [overdue](Overdue) after 10 to 25
 /// election timeouts: a write then ends as unknown, and a read times out. For a shorter timeout of your own,
 /// remove requests with [`retain_writes`](Pending::retain_writes) and [`retain_reads`](Pending::retain_reads).
 #[derive(Clone, Debug)]

@@ -97,6 +97,7 @@ export const OPTIONS = {
   lease_reads: '允许依靠时钟而不是多数派的读取',
   lease_drift_ticks: '这种读取的安全余量，单位是时钟周期',
   forward_proposals: '跟随者把写入转发给领导者',
+  commit_on_followers: '跟随者的磁盘凑足多数后，跟随者自行提交',
   async_writes: '磁盘写入时，节点继续工作',
   max_apply_ahead: '条目存入本机磁盘之前，可以先应用的已提交条目数',
   max_message_bytes: '消息的大小；0 表示每个条目单独发送',

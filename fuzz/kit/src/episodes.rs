@@ -16,7 +16,7 @@ const EPISODES: usize = 40;
 const EPISODES_IF_LARGE: usize = 3;
 
 /// The number of kinds of episodes.
-const KINDS: u8 = 37;
+const KINDS: u8 = 39;
 
 /// The first kind of episode that only ends the faults.
 const RECOVERY: u8 = 5;
@@ -155,10 +155,10 @@ fn any_episode(rng: &mut Rng) -> [u8; 3] {
 /// Makes a few related steps. A fault alone rarely meets the request that shows its effect.
 fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
     use Action::{
-        Batch, Change, Crash, Deafen, FailDirectorySync, FailSync, FailWrite, Fill, Isolate, Kill, Pause,
-        Read, Repeat, Shorten, Stall, Tear, Wipe, Write,
+        Batch, Change, Crash, Deafen, Delay, FailDirectorySync, FailSync, FailWrite, Fill, Isolate, Kill,
+        Pause, Read, Repeat, Shorten, Stall, Tear, Wipe, Write,
     };
-    use Step::{Elect, Flood, Heal, Lose, On, Pad, Resume, Settle, Wait};
+    use Step::{Elect, Flood, Heal, Lose, On, Pad, Resume, ReuseNumbers, Settle, Wait};
 
     let nodes = [Leader, Node(0), Node(1), Node(2), Leader, Node(3), Node(4), Node(0), Node(1), Node(2)];
     let (node, amount) =
@@ -249,6 +249,24 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         }
         // Later requests can hide one that is stuck.
         36 => vec![Settle],
+        // A forwarded write is lost while its leader stays, and another node gets a request with its number.
+        37 => {
+            let lost = [On(Isolate, Follower), On(Write, Follower), Heal];
+            [&[ReuseNumbers, Heal, Elect, Wait(2)], &lost[..], &[write, Wait(2)]].concat()
+        }
+        // A forwarded write arrives after its node has restarted, and has a request with the same number.
+        38 => {
+            let delayed = [On(Delay, Follower), On(Write, Follower)];
+            let restart = [On(Crash, Follower), Heal, Wait(3), Resume];
+            [
+                &[ReuseNumbers, Heal, Elect, Wait(2)],
+                &delayed[..],
+                &restart,
+                &delayed,
+                &[Wait(1), Heal, Resume],
+            ]
+            .concat()
+        }
         // A leader is deposed with requests that no other node knows.
         _ => {
             let deposed = [Heal, Elect, On(Isolate, Leader), write, write, write, On(Read, Leader), Elect];

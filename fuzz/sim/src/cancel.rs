@@ -6,11 +6,6 @@ use raft_core::{ConfChangeV2, Entry};
 /// The context of a change that every node cancels. The core doesn't interpret it.
 pub(crate) const CANCELLED: Bytes = Bytes::from_static(b"raft-sim: cancel");
 
-/// Returns whether an entry is a change that every node cancels.
-pub(crate) fn is_cancelled(entry: &Entry) -> bool {
-    entry.payload.as_conf_change().is_some_and(|change| change.context == CANCELLED)
-}
-
 /// Returns an entry's membership change as the application passes it to `apply_conf_change`. A change that
 /// leaves a joint configuration names no node, so it always takes effect.
 pub(crate) fn applied_change(entry: &Entry) -> Option<ConfChangeV2> {

@@ -1,4 +1,5 @@
 //! [Fuzzing]: super::fuzzing
+//! [its outcome]: super::network#writes-on-any-node
 //! [network]: super::network
 //! [the example `journal`]: crate::guide#files-in-the-repository
 //! [the loop]: crate#the-loop

@@ -4,6 +4,8 @@
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
 //! [`Unreadable`]: crate::StorageError::Unreadable
+//! [`Pending`]: crate::Pending
+//! [`WriteFailure`]: crate::WriteFailure
 //! [`commit_on_followers`]: crate::Config::commit_on_followers
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`fuzz/proof`]: crate::guide#files-in-the-repository
@@ -30,7 +32,9 @@
 //! [fences]: super::glossary#fence
 //! [lost disks]: super::membership#a-lost-disk
 //! [many groups]: super::many_groups
+//! [ready-made storage]: super::durable_loop#large-snapshots
 //! [roll calls]: super::glossary#roll-call
+//! [ticket]: super::glossary#ticket
 //! [order of succession]: super::glossary#order-of-succession
 //!
 #![doc = include_str!("../../guide/network.md")]

@@ -87,6 +87,11 @@ impl<S: Storage> Raft<S> {
         self.waits.as_ref().map_or(0, |waits| waits.forwards.last())
     }
 
+    /// Returns whether a forwarded proposal has no outcome yet.
+    pub(crate) fn awaits_receipt(&self) -> bool {
+        self.waits.as_ref().is_some_and(|waits| waits.forwards.next_due() != u64::MAX)
+    }
+
     /// Greets the leader before the first proposal needs its answer.
     #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn on_leader_heard(&mut self, leader: NodeId) {

@@ -31,7 +31,7 @@ use crate::storage::Storage;
 use crate::trace::debug;
 
 /// The number of election timeouts after which a proposal without a receipt is given up.
-const PATIENCE: u64 = 4;
+const MAX_TIMEOUTS: u64 = 4;
 
 /// The proposals of this node's caller that wait for a receipt. They outlive roles and terms.
 #[derive(Clone, Debug, Default, Hash)]
@@ -219,7 +219,7 @@ impl Forwards {
             now.saturating_sub(forward.since) >= timeout.saturating_mul(timeouts)
         };
         for forward in
-            self.waiting.drain(..self.waiting.partition_point(|forward| has_waited(forward, PATIENCE)))
+            self.waiting.drain(..self.waiting.partition_point(|forward| has_waited(forward, MAX_TIMEOUTS)))
         {
             self.held_bytes =
                 self.held_bytes.saturating_sub(forward.held.as_ref().map_or(0, Entries::payload_len));

@@ -20,8 +20,9 @@ fn the_durable_loop_is_the_example_journal() {
     let code =
         |name| fs::read_to_string(example.join(name)).unwrap().split_once("\n\n").unwrap().1.to_owned();
     let blocks = code_blocks(include_str!("../../guide/durable_loop.md"));
-    let [server @ .., limits, start, glue] = &blocks[..] else { panic!("blocks are missing") };
+    let [state, server @ .., limits, start, glue] = &blocks[..] else { panic!("blocks are missing") };
     assert_eq!((server.join("\n"), glue.to_string()), (code("server.rs"), code("glue.rs")));
+    assert_eq!(*state, code("state.rs"));
     assert!(code("main.rs").contains(limits) && code("main.rs").contains(start));
 }
 

@@ -116,6 +116,18 @@ fn an_inquiry_rules_out_a_ticket_that_has_not_arrived() {
 }
 
 #[test]
+fn a_node_that_waits_for_a_receipt_does_not_sleep() {
+    let mut cluster = three();
+    cluster.round();
+    let notice = cluster.node(1).inspect().sleep_notice().unwrap();
+    intercept(&mut cluster, 2, "a");
+    let sleeps = |cluster: &Cluster| [2, 3].map(|n| cluster.node(n).inspect().accepts_sleep(id(1), notice));
+    assert_eq!(sleeps(&cluster), [false, true]);
+    cluster.rounds(10);
+    assert_eq!(sleeps(&cluster), [true, true]);
+}
+
+#[test]
 fn an_inquiry_replaces_a_lost_receipt() {
     let mut cluster = three();
     cluster.client_writes(2, "a");

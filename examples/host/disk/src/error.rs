@@ -465,7 +465,9 @@ impl std::error::Error for DiskError {
             DiskError::Io { source, .. } => Some(source),
             DiskError::Refused(refusal) => Some(refusal),
             #[cfg(feature = "simulation")]
-            DiskError::CompactBeforeAdvance { .. } | DiskError::SnapshotWithoutFile { .. } => Some(&raft_kit::Duty::ProvideSnapshot),
+            DiskError::CompactBeforeAdvance { .. } | DiskError::SnapshotWithoutFile { .. } => {
+                Some(&raft_kit::Duty::ProvideSnapshot)
+            }
             #[cfg(feature = "simulation")]
             DiskError::SnapshotNotOpened { .. } => Some(&raft_kit::Duty::RestoreSnapshot),
             #[cfg(feature = "simulation")]

@@ -156,7 +156,8 @@ impl SnapshotStore {
 
     /// Returns whether a [failed read](SnapshotStore::note_failure) has shown that the file is damaged.
     pub(crate) fn is_damaged(&self, snapshot: &Snapshot) -> bool {
-        SnapshotDescriptor::of(snapshot).is_ok_and(|it| self.data_dir.inventory.is_damaged(&it.name(self.group)))
+        SnapshotDescriptor::of(snapshot)
+            .is_ok_and(|it| self.data_dir.inventory.is_damaged(&it.name(self.group)))
     }
 
     fn path(&self, descriptor: &SnapshotDescriptor) -> PathBuf {

@@ -104,6 +104,7 @@ pub(super) static LIST: &[Setting] = settings! {
     fixed lease_reads in core: Switch SWITCH, "allow reads that rely on clocks instead of a majority";
     any_time lease_drift_ticks in core: Count (0, 1_000), "safety margin of these reads, in ticks";
     any_time forward_proposals in core: Switch SWITCH, "followers forward writes to the leader";
+    any_time commit_on_followers in core: Switch SWITCH, "a follower commits once its own disk completes a majority";
     fixed async_writes in core: Switch SWITCH, "a node continues while its disk writes";
     any_time max_apply_ahead in core: Count (0, 1_000),
         "committed entries that a node applies before they are on its own disk";

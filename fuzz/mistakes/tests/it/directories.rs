@@ -18,6 +18,7 @@ impl<const SYNCS_DIRECTORY: bool> EventLoop for WithFile<SYNCS_DIRECTORY> {
     type State = <Journal as EventLoop>::State;
 
     const SESSIONS: bool = Journal::SESSIONS;
+    const THREADS: usize = Journal::THREADS;
 
     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
         if io.list().is_empty() && io.directory("raft").list().is_empty() {
@@ -34,6 +35,7 @@ impl<const SYNCS_DIRECTORY: bool> EventLoop for WithFile<SYNCS_DIRECTORY> {
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> { self.0.handle(input) }
     fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work() }
+    fn background(&mut self, thread: usize) -> Result<bool, Box<dyn Error>> { self.0.background(thread) }
     fn node(&self) -> &RawNode<DiskStorage> { self.0.node() }
     fn state(&self) -> Self::State { self.0.state() }
     fn command(command: Command) -> Bytes { Journal::command(command) }
@@ -45,10 +47,7 @@ impl<const SYNCS_DIRECTORY: bool> EventLoop for WithFile<SYNCS_DIRECTORY> {
 fn the_syncs_of_the_ready_made_storage_do_not_cover_other_files() {
     let report = short_report::<WithFile<false>>();
     assert!(report.starts_with("neglected duty `sync`"), "{report}");
-    assert!(
-        report.contains("no file \"marker\"") && report.contains("Not durable: the directory"),
-        "{report}"
-    );
+    assert!(report.contains("no file \"marker\"") && report.contains("the directory."), "{report}");
     for seed in 1..4 {
         raft_kit::Plan::from_seed(seed).run::<WithFile<true>>().unwrap();
     }

@@ -61,8 +61,17 @@ impl SnapshotWriter {
         let file = BufWriter::new(unfinished.second_handle()?);
         let chunk = Vec::with_capacity(CHUNK);
         let hasher = Xxh3::new();
-        let mut writer =
-            SnapshotWriter { file, unfinished, metadata, hasher, size: 0, length: 0, parts: 0, chunk, has_failed: false };
+        let mut writer = SnapshotWriter {
+            file,
+            unfinished,
+            metadata,
+            hasher,
+            size: 0,
+            length: 0,
+            parts: 0,
+            chunk,
+            has_failed: false,
+        };
         writer.put(MAGIC)?;
         writer.put(&VERSION.to_le_bytes())?;
         let mut encoded = BytesMut::new();

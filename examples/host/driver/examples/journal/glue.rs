@@ -7,7 +7,7 @@ use raft_core::{Bytes, ConfState, Config, RawNode, SnapshotMetadata, SnapshotSta
 use raft_disk::{DiskStorage, Options, Outgoing, SnapshotStream};
 use raft_kit::{Command, EventLoop, Io, Reply};
 
-use super::server::{Input, Limits, Output, Result, Save, Server};
+use super::server::{Input, Output, Result, Save, Server};
 use super::state::Journal;
 
 pub(crate) struct Simulated {
@@ -34,11 +34,10 @@ impl EventLoop for Simulated {
         // Some nodes send their snapshots in messages, as during an upgrade.
         disk.set_streaming(io.seed() % 3 != 1);
         let mut config = Config::new(io.id(), io.seed());
+        config.commit_on_followers = io.seed().is_multiple_of(2);
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
-        // Only some nodes have a timeout, because it hides a request that the server has forgotten.
-        let limits = Limits { snapshot_every: 8, timeout: if io.seed() % 4 == 1 { 5 } else { u64::MAX } };
-        let server = Server::start(config, disk, Journal::new(Cursor::new(Vec::new())), limits)?;
+        let server = Server::start(config, disk, Journal::new(Cursor::new(Vec::new())), 8)?;
         Ok(Simulated { server, io, save: None, streams: VecDeque::new(), results: Vec::new() })
     }
 
@@ -69,6 +68,7 @@ impl EventLoop for Simulated {
             Output::Read(request, journal) => io.reply(request, Reply::Value(contents(&journal))),
             Output::Failed(request) => io.reply(request, Reply::Failed),
             Output::Unknown(request) => io.reply(request, Reply::Unknown),
+            Output::Alarm(_) => {}
         })
     }
 

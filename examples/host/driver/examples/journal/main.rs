@@ -24,11 +24,11 @@ use std::path::Path;
 use raft_core::{ConfChangeV2, ConfState, Config, NodeId, SnapshotStatus};
 use raft_disk::{DiskStorage, Identity, Options, Outgoing};
 
-use server::{Input, Limits, Output, Result, Server};
+use server::{Input, Output, Result, Server};
 use state::Journal;
 
 /// Low enough to see snapshot files. A real service takes a snapshot after thousands of entries.
-const LIMITS: Limits = Limits { snapshot_every: 4, timeout: 50 };
+const SNAPSHOT_EVERY: u64 = 4;
 const MAX_TICKS: usize = 1_000;
 const USAGE: &str = "usage: journal bootstrap DIRECTORY, or journal start DIRECTORY [WORD]...";
 
@@ -55,11 +55,12 @@ fn bootstrap(dir: &Path, id: NodeId, voters: &[NodeId]) -> Result<()> {
 fn start(dir: &Path, id: NodeId) -> Result<Server> {
     let mut disk = DiskStorage::open(dir, &identity(id), Options::default())?;
     disk.set_streaming(true);
-    let file = File::options().read(true).write(true).create(true).truncate(true).open(dir.join("journal"))?;
+    let file =
+        File::options().read(true).write(true).create(true).truncate(true).open(dir.join("journal"))?;
     let mut config = Config::new(id, RandomState::new().hash_one(id));
     // The transport reports the end of each stream, so the leader needn't guess when a long one has failed.
     config.snapshot_retry_ticks = 36_000;
-    Server::start(config, disk, Journal::new(file), LIMITS)
+    Server::start(config, disk, Journal::new(file), SNAPSHOT_EVERY)
 }
 
 struct Cluster(BTreeMap<NodeId, Server>);
@@ -85,11 +86,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Appends a line for each word, and reads the journal.
+    /// Appends a line for each word, on each node in turn, and reads the journal.
     fn append(&mut self, words: &[String]) -> Result<String> {
         let leader = self.leader()?;
-        for (request, word) in (1..).zip(words) {
-            self.deliver(leader, Input::Write(request, format!("{word}\n").into()))?;
+        let ids: Vec<NodeId> = self.0.keys().copied().collect();
+        for ((request, word), id) in (1..).zip(words).zip(ids.into_iter().cycle()) {
+            self.deliver(id, Input::Write(request, format!("{word}\n").into()))?;
         }
         Ok(String::from_utf8(self.deliver(leader, Input::Read(0))?)?)
     }
@@ -136,6 +138,7 @@ impl Cluster {
                     Output::Written(0) => eprintln!("the fourth node is added"),
                     Output::Written(request) => eprintln!("word {request} is committed"),
                     Output::Read(_request, journal) => journal.write_to(&mut result)?,
+                    Output::Alarm(text) => eprintln!("node {id}: {text}"),
                     Output::Failed(request) | Output::Unknown(request) => {
                         return Err(format!("request {request} wasn't confirmed").into());
                     }

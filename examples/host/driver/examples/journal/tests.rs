@@ -1,6 +1,7 @@
 //! Runs the server on real files, and in simulated clusters that check its duties.
 
 use std::fs;
+use std::io::{self, Read};
 
 use raft_disk::DiskError;
 
@@ -65,6 +66,33 @@ fn a_leader_replaces_its_damaged_snapshot_for_a_wiped_node() -> Result<()> {
     Ok(())
 }
 
+/// Set `JOURNAL_MIB` for another size of the state.
+#[test]
+fn a_wiped_node_recovers_a_state_that_is_larger_than_the_memory_it_takes() -> Result<()> {
+    let size = std::env::var("JOURNAL_MIB").map_or(Ok(24), |it| it.parse::<u64>())? << 20;
+    let dir = tempfile::tempdir()?;
+    let mut cluster = new_cluster(dir.path())?;
+    let leader = cluster.leader()?;
+    let wiped = NodeId::try_from(leader.get() % 3 + 1)?;
+    let wiped_dir = dir.path().join(wiped.to_string());
+    cluster.0.remove(&wiped);
+    fs::remove_dir_all(&wiped_dir)?;
+    let server = cluster.0.get_mut(&leader).unwrap();
+    server.journal.append(io::repeat(b'x').take(size))?;
+
+    // The leader takes its snapshot and sends it, and the node stores and restores it, all on this thread.
+    let memory = allocation_counter::measure(|| {
+        for request in 1..=SNAPSHOT_EVERY {
+            cluster.deliver(leader, Input::Write(request, "".into())).unwrap();
+        }
+        cluster.0.insert(wiped, start(&wiped_dir, wiped).unwrap());
+        cluster.leader().unwrap();
+    });
+    assert_eq!((cluster.0[&wiped].journal.len, fs::metadata(wiped_dir.join("journal"))?.len()), (size, size));
+    assert!(memory.bytes_max < 8 << 20, "{memory:?}");
+    Ok(())
+}
+
 #[test]
 fn a_forgotten_bootstrap_can_be_added_but_not_changed() -> Result<()> {
     let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
@@ -97,7 +125,7 @@ fn requests_to_a_partitioned_leader_end() -> Result<()> {
     let (leader, change) = (cluster.leader()?, ConfChangeV2::add_learner(NodeId::try_from(5)?));
     let (server, mut replies) = (cluster.0.get_mut(&leader).unwrap(), Vec::new());
     let requests = [Input::Change(1, change.clone()), Input::Change(2, change), Input::Write(3, "a".into())];
-    for input in requests.into_iter().chain((0..=LIMITS.timeout).map(|_| Input::Tick)) {
+    for input in requests.into_iter().chain((0..250).map(|_| Input::Tick)) {
         server.handle(input)?;
         server.work(|output| replies.extend(Some(output).filter(|it| !matches!(it, Output::Send(_)))))?;
     }

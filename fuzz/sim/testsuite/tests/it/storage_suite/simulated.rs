@@ -55,7 +55,7 @@ fn a_storage_fault_is_reported_with_its_seed() {
         (ReordersWrites, Invariant::FaithfulRestart, "after a crash: initial_state returns the hard state"),
         (UnavailableBeforeTheLog, Invariant::FaithfulRestart, "indexes before the log return Compacted"),
         (CompactedAfterTheLog, Invariant::FaithfulRestart, "indexes after the log return Unavailable"),
-        (ForgetsTheTermBeforeTheLog, Invariant::FaithfulRestart, "term works from first_index() - 1"),
+        (ForgetsTheTermBeforeTheLog, Invariant::ContiguousLog, "is Err(Compacted)"),
         (GivesOldSnapshots, Invariant::FaithfulRestart, "snapshot returns SnapshotTemporarilyUnavailable"),
         (
             ForgetsTheSnapshotsConfiguration,
