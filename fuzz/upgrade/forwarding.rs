@@ -1,7 +1,8 @@
-//! Judges the outcome of each write by the committed log, while nodes change between today's core and the last
-//! release. `.ci/released-core` builds and runs this program.
+//! Judges the outcome of each write by the committed log, while nodes change between today's core and the
+//! last release. `.ci/released-core` builds and runs this program.
 //!
-//! All messages travel encoded. They get lost, arrive twice or out of order, and return long after their term.
+//! All messages travel encoded. They get lost, arrive twice or out of order, and return long after their
+//! term.
 
 use std::collections::BTreeMap;
 

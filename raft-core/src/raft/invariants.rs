@@ -58,8 +58,8 @@ pub enum Violation {
     ProgressIsNotOfMembers,
     /// The leader has precommitted an index beyond its log.
     PrecommitBeyondLog,
-    /// The leader answers reads at once, as the only voter or under a lease, but has precommitted an index that
-    /// it hasn't committed.
+    /// The leader answers reads at once, as the only voter or under a lease, but has precommitted an index
+    /// that it hasn't committed.
     ReadsBehindPrecommit,
 }
 
