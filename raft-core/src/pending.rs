@@ -24,7 +24,7 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// for a write, an `R` for a read. You get that value back exactly once, with the outcome.
 ///
 /// ```
-/// use raft_core::{Pending, ReadMode};
+/// use raft_core::{Committed, Pending, ReadMode};
 /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let id = NodeId::try_from(1)?;
@@ -44,10 +44,15 @@ const READ_TAG: &[u8] = b"\0pnd";
 ///     let ready = node.ready();
 ///     node.storage_mut().persist(&ready)?;
 ///     pending.on_ready(&ready);
-///     for entry in &ready.committed_entries {
-///         count += u64::from(entry.data().is_some());
-///         if let Some(client) = pending.on_entry(entry.position()) {
-///             println!("{client} raised the count to {count}");
+///     for committed in ready.committed() {
+///         match committed {
+///             Committed::Entry(entry) => {
+///                 count += u64::from(entry.data().is_some());
+///                 if let Some(client) = pending.on_entry(entry.position()) {
+///                     println!("{client} raised the count to {count}");
+///                 }
+///             }
+///             Committed::Snapshot(snapshot) => count = u64::from_be_bytes(snapshot.data[..].try_into()?),
 ///         }
 ///     }
 ///     node.advance(ready)?;
@@ -278,8 +283,9 @@ impl<W, R> Pending<W, R> {
 
 /// # Outcomes
 impl<W, R> Pending<W, R> {
-    /// Returns a write that ended without a result. Call this until it returns `None`, in each turn of your
-    /// loop. Retry in a later turn, because a node that has just refused a write would refuse it again.
+    /// Returns a write that ended without a result, which [may be done](WriteFailure) all the same. Call this
+    /// until it returns `None`, in each turn of your loop. Retry in a later turn, because a node that has
+    /// just refused a write would refuse it again.
     pub fn next_failed_write(&mut self) -> Option<(W, WriteFailure)> {
         self.failed_writes.pop_front()
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0xFF 0xFF 0xFF 0xFF "SNP1"     neither a protobuf message nor a valid length of a frame
-//! u32 length, little-endian
+//! u32 length, u64 XXH3           of the message, little-endian
 //! the InstallSnapshot message    its data is the descriptor, which has the length and the digest of the file
 //! the file
 //! ```
@@ -11,6 +11,7 @@ use std::io::{self, Read};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Body, Message, wire};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotStore};
 
@@ -33,9 +34,11 @@ pub enum Outgoing {
 impl Outgoing {
     pub(crate) fn of(message: Message, store: &SnapshotStore) -> Outgoing {
         let Some(descriptor) = descriptor_in(&message) else { return Outgoing::Message(message) };
-        let mut head = BytesMut::from(&MAGIC[..]);
-        head.put_u32_le(u32::try_from(wire::encoded_len(&message)).unwrap_or(u32::MAX));
-        wire::encode_message(&message, &mut head);
+        let (mut head, mut encoded) = (BytesMut::from(&MAGIC[..]), BytesMut::new());
+        wire::encode_message(&message, &mut encoded);
+        head.put_u32_le(u32::try_from(encoded.len()).unwrap_or(u32::MAX));
+        head.put_u64_le(xxh3_64(&encoded));
+        head.put(encoded);
         let file = store.send(&descriptor).inspect_err(|error| store.note_failure(&descriptor, error));
         let store = store.clone();
         Outgoing::Stream(Box::new(SnapshotStream { message, descriptor, store, file, chunk: head.freeze() }))
@@ -101,17 +104,19 @@ impl SnapshotInbox {
     /// Returns a [`SnapshotError`] if the stream fails, ends early or is damaged, or if the disk fails or is
     /// full. The node can continue: close the connection, so that the sender reports a failed transfer.
     pub fn receive(&self, mut stream: impl Read) -> Result<Message, SnapshotError> {
-        let (mut magic, mut length) = ([0; MAGIC.len()], [0; 4]);
+        let (mut magic, mut length, mut checksum) = ([0; MAGIC.len()], [0; 4], [0; 8]);
         stream.read_exact(&mut magic)?;
         stream.read_exact(&mut length)?;
+        stream.read_exact(&mut checksum)?;
         let length = u32::from_le_bytes(length) as usize;
         if magic != *MAGIC || length > MAX_MESSAGE {
             return Err(SnapshotError::Damaged("its stream doesn't begin like a `SnapshotStream`"));
         }
         let mut encoded = vec![0; length];
         stream.read_exact(&mut encoded)?;
-        let message = wire::decode_message(encoded.into())
-            .map_err(|_| SnapshotError::Damaged("the message in its stream is invalid"))?;
+        let is_intact = xxh3_64(&encoded) == u64::from_le_bytes(checksum);
+        let message = wire::decode_message(encoded.into()).ok().filter(|_| is_intact);
+        let message = message.ok_or(SnapshotError::Damaged("the message in its stream is invalid"))?;
         let Body::InstallSnapshot(install) = &message.body else { return Err(SnapshotError::BadDescriptor) };
         let descriptor = SnapshotDescriptor::of(&install.snapshot)?;
 

@@ -193,15 +193,14 @@ fn a_stream_carries_the_state_and_nothing_after_it_is_read() {
 }
 
 #[test]
-fn a_stream_that_is_cut_or_damaged_anywhere_is_refused_or_harmless() {
+fn a_stream_that_is_cut_or_damaged_anywhere_is_refused() {
     let dir = scratch();
     let (inbox, (message, bytes)) = (start(&dir, &[1, 2, 3]).storage().inbox(), streamed(b"state"));
     for at in 0..bytes.len() {
         assert!(inbox.receive(&bytes[..at]).is_err(), "cut at {at}");
         let mut damaged = bytes.clone();
         damaged[at] ^= 4;
-        // The transport is in charge of the message's sender, receiver and term.
-        assert!(inbox.receive(&damaged[..]).ok().is_none_or(|it| it.body == message.body), "flipped at {at}");
+        assert!(inbox.receive(&damaged[..]).is_err(), "flipped at {at}");
     }
     assert_eq!(inbox.receive(&bytes[..]).unwrap(), message);
 }
