@@ -65,3 +65,4 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo test --locked --no-fail-fast ${{ matrix.packages }}
+        env: { RAFT_DEVELOPMENT: "1" }

@@ -21,12 +21,15 @@ pub trait Files {
     fn sync_directory(&self) -> io::Result<()>;
 }
 
-/// A real directory.
+/// A real directory. Only their owner can read its files.
 impl Files for PathBuf {
     type File = File;
 
     fn open(&self, name: &str) -> io::Result<File> {
-        OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.join(name))
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        options.read(true).write(true).create(true).truncate(false).open(self.join(name))
     }
 
     fn set_len(file: &File, length: u64) -> io::Result<()> {
@@ -44,5 +47,19 @@ impl Files for PathBuf {
     fn sync_directory(&self) -> io::Result<()> {
         // Windows can't open a directory as a file.
         if cfg!(windows) { Ok(()) } else { File::open(self)?.sync_all() }
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn a_new_file_is_private() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = Files::open(&directory.path().to_owned(), "log").unwrap();
+        assert_eq!(file.metadata().unwrap().mode() & 0o077, 0);
     }
 }

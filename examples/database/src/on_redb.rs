@@ -80,8 +80,10 @@ impl Directory for Path {
     }
 
     fn open_uncached(&self, name: &str) -> Result<impl StorageBackend> {
-        let file =
-            File::options().read(true).write(true).create(true).truncate(false).open(self.join(name))?;
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.read(true).write(true).create(true).truncate(false).open(self.join(name))?;
         file.sync_all()?;
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;

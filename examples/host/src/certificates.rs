@@ -20,10 +20,10 @@
 mod issuer;
 
 use std::fmt::Display;
-use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use raft_driver::internal::{directory, platform};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
 };
@@ -48,7 +48,7 @@ impl Authority {
     /// # Errors
     /// Returns the file that can't be read or written, and the reason.
     pub fn open(dir: &Path, name: &str) -> Result<Authority, String> {
-        fs::create_dir_all(dir).map_err(at(dir))?;
+        directory::create(dir).map_err(at(dir))?;
         let files = TlsFiles::named(dir, "ca");
         if !files.cert.exists() {
             let mut params = CertificateParams::default();
@@ -91,7 +91,7 @@ impl Authority {
     }
 }
 
-/// Writes a new key, and the certificate that `sign` returns for it.
+/// Writes a new key durably, and the certificate that `sign` returns for it.
 fn create<E: Display>(
     files: &TlsFiles,
     sign: impl FnOnce(&KeyPair) -> Result<String, E>,
@@ -101,12 +101,13 @@ fn create<E: Display>(
     }
     let key = KeyPair::generate().map_err(at(&files.key))?;
     let cert = sign(&key).map_err(at(&files.cert))?;
-    let mut options = raft_driver::internal::platform::private_file();
+    let mut options = platform::private_file();
     options.write(true).create_new(true);
     for (path, pem) in [(&files.key, key.serialize_pem()), (&files.cert, cert)] {
-        options.open(path).and_then(|mut file| file.write_all(pem.as_bytes())).map_err(at(path))?;
+        let mut file = options.open(path).map_err(at(path))?;
+        file.write_all(pem.as_bytes()).and_then(|()| file.sync_all()).map_err(at(path))?;
     }
-    Ok(())
+    directory::sync(&files.cert.with_file_name(".")).map_err(at(&files.cert))
 }
 
 /// Returns a function that adds the path to an error.

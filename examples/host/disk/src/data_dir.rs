@@ -71,6 +71,7 @@ impl DataDir {
     pub(crate) fn open(dir: &Path, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
         earlier::refuse(dir)?;
         let at = |doing| move |source| DiskError::Io { doing, path: dir.to_path_buf(), source };
+        crate::platform::check_durability().map_err(at("opening the data directory"))?;
         let unfinished = directory::unfinished(dir);
         if unfinished.is_dir() && !dir.join(IDENTITY).exists() {
             return Err(at("creating the data directory")(io::Error::other(format!(

@@ -64,6 +64,7 @@ fn write(write: Write<()>) -> LoopInput {
         write: write.into(),
         unchecked,
         forwards,
+        term: None,
         is_urgent,
         deadline: Duration::MAX,
         claim,

@@ -5,7 +5,7 @@
 //! dropped, and a later line gives their number.
 
 use std::fmt;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use raft_driver::internal::platform::private_file;
 use slog::{Drain, KV, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 
 /// The maximum number of lines that wait to be written.
@@ -74,7 +75,7 @@ struct LogFile {
 
 impl LogFile {
     fn open(path: &Path, limit: u64) -> io::Result<LogFile> {
-        let file = OpenOptions::new().create(true).append(true).open(path)?;
+        let file = private_file().create(true).append(true).open(path)?;
         let bytes = file.metadata()?.len();
         Ok(LogFile { path: path.to_path_buf(), file, bytes, limit })
     }
@@ -310,6 +311,8 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "e\n");
         let before = std::fs::read_to_string(dir.path().join("log.jsonl.1")).unwrap();
         assert_eq!(before, "c23456\nd2345678901234567\n");
+        #[cfg(unix)]
+        assert_eq!(std::os::unix::fs::MetadataExt::mode(&path.metadata().unwrap()) & 0o077, 0);
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub(crate) struct Surroundings {
     pub(crate) installing: Gate,
     /// Stalls only the commands that run on the thread of the event loop.
     pub(crate) applying_in_loop: Gate,
+    /// Whether `has_data` has a bug, and always returns false.
+    pub(crate) overlooks_data: AtomicBool,
     /// The number of zeros after the count in a snapshot of the counter in memory.
     pub(crate) zeros: AtomicUsize,
     pub(crate) files: Mutex<Files>,
@@ -182,6 +184,10 @@ impl DurableMachine for Database {
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
         check(command, Self::COMMAND_VERSION)
+    }
+
+    fn has_data(&mut self) -> io::Result<bool> {
+        Ok(self.0.files.lock().unwrap().0 > 0 && !self.0.overlooks_data.load(SeqCst))
     }
 
     fn records(&mut self) -> io::Result<Vec<Record>> {

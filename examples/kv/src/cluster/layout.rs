@@ -6,6 +6,7 @@ use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use raft_host::{Settings, StartError};
@@ -84,7 +85,8 @@ impl Layout {
         let dir = options.data_dir.clone();
         let shown = dir.display().to_string();
         let failed = |error: io::Error| Exit::failed(format!("data directory {shown}: {error}"));
-        fs::create_dir_all(&dir).map_err(failed)?;
+        // The logs of the nodes can have keys.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(failed)?;
         let lock = lock(&dir).map_err(failed)?.ok_or_else(|| {
             Exit::usage(format!(
                 "another cluster is running on the data directory {shown}; choose a different --data-dir"

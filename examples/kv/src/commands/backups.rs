@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Seek, Write};
-use std::path::Path;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -75,12 +74,13 @@ pub(crate) fn backup(options: &BackupOptions) -> Result<(), Exit> {
     if path.exists() {
         return Err(Exit::usage(format!("{} exists already", path.display())));
     }
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let file = NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(|error| failed(&error))?;
+    let directory = path.with_file_name(".");
+    let file = NamedTempFile::new_in(&directory).map_err(|error| failed(&error))?;
     run(download(&options.server.url, options.stale, file.as_file()))?;
     file.as_file().sync_all().map_err(|error| failed(&error))?;
     let Summary { keys, index, .. } = Summary::of(file.as_file()).map_err(|error| failed(&error))?;
     file.persist_noclobber(path).map_err(|error| failed(&error))?;
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(|error| failed(&error))?;
     let mut text = format!("saved {keys} keys in {}, as of index {index}", path.display());
     if options.stale {
         text.push_str("\nThis is what one node had. Acknowledged writes can be missing.");

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, to_bytes};
 use axum::http::response::Parts;
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -45,6 +46,8 @@ const MAX_RESPONSE: usize = 16 << 20;
 /// How this process reaches servers.
 struct Access {
     client: Client,
+    /// Whether secrets may leave this machine without encryption.
+    plain_token: bool,
     /// The server that served the last request, and when.
     last: Mutex<Option<(String, Instant)>>,
 }
@@ -77,7 +80,7 @@ pub(crate) fn set_access(options: &options::Access) -> Result<(), Exit> {
     let token = options.token_file.as_ref().map(token).transpose()?;
     let client = Client::new(options.ca.as_deref(), token).map_err(Exit::Usage)?;
     // Fails only if it was set before.
-    let _ = ACCESS.set(Access { client, last: Mutex::default() });
+    let _ = ACCESS.set(Access { client, plain_token: options.plain_token, last: Mutex::default() });
     Ok(())
 }
 
@@ -98,17 +101,37 @@ pub(crate) fn url(addr: &str) -> String {
 /// Returns the servers that a command asks, in this order. See [`default`] for commands without `--url`.
 ///
 /// # Errors
-/// Returns an error if they need HTTPS and there is no authority to trust.
+/// Returns an error if they or the token need HTTPS, and there is no authority to trust.
 pub(crate) fn hosts(urls: &Urls) -> Result<Vec<String>, Exit> {
-    if urls.https && ACCESS.get().is_some_and(|access| access.client.scheme() == "http") {
+    let unencrypted = ACCESS.get().map(|access| &access.client).filter(|client| client.scheme() == "http");
+    if urls.https && unencrypted.is_some() {
         return Err(Exit::usage(
             "https needs --ca FILE, the certificate of the authority that signed the servers'",
         ));
+    }
+    if unencrypted.is_some_and(Client::has_token) {
+        urls.hosts.iter().try_for_each(|server| check_unencrypted("your token", server, "--ca"))?;
     }
     if !urls.hosts.is_empty() {
         return Ok(urls.hosts.clone());
     }
     Ok(default::servers(cluster::running().map(|cluster| cluster.nodes)))
+}
+
+/// Checks that a secret may go to a server, given as `HOST` or `HOST:PORT`, without encryption. The option
+/// `ca` would encrypt it.
+///
+/// # Errors
+/// Returns an error if the server may be on another machine, unless the user has allowed that.
+pub(crate) fn check_unencrypted(secret: &str, server: &str, ca: &str) -> Result<(), Exit> {
+    let is_local = server.parse::<Authority>().is_ok_and(|server| options::is_local(server.host()));
+    if is_local || ACCESS.get().is_some_and(|access| access.plain_token) {
+        return Ok(());
+    }
+    Err(Exit::usage(format!(
+        "{secret} would reach {server} without encryption: add {ca} FILE, or --plain-token if you trust the \
+         network"
+    )))
 }
 
 impl Access {

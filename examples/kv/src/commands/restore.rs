@@ -36,10 +36,13 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
     let unreadable = |error: io::Error| Exit::failed(format!("{}: {error}", options.file.display()));
     let file = open(&options.file).map_err(unreadable)?;
     let Summary { revision, keys, leases, size, .. } = Summary::of(&file).map_err(unreadable)?;
-    let (url, overwrite) = (&options.server.url, options.overwrite);
+    let url = &options.server.url;
     requests::run(async {
-        if state_of(url).await?.keys > 0 && !overwrite {
-            return Err(Exit::usage("the cluster has keys already; use --overwrite to restore nevertheless"));
+        if state_of(url).await?.keys > 0 && !options.merge {
+            return Err(Exit::usage(
+                "the cluster has keys already. To get the backup's state, restore into a new cluster. --merge \
+                 adds the backup's keys, and keeps all others",
+            ));
         }
         let fill = async |upload: &mut Upload<'_>| {
             let mut reader = Reader::new(&file).map_err(unreadable)?;
@@ -52,7 +55,7 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
             }
             Ok(())
         };
-        let begin = Begin { size, has_revisions: revision != 0, overwrite };
+        let begin = Begin { size, has_revisions: revision != 0, overwrite: options.merge };
         let (now, [skipped_keys, skipped_leases]) =
             Upload::run(url, begin, (revision, options.keep_revision), fill).await?;
         let (keys, leases) = (keys.saturating_sub(skipped_keys), leases.saturating_sub(skipped_leases));

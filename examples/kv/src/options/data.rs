@@ -80,10 +80,11 @@ pub(crate) struct RestoreOptions {
     pub(crate) server: Server,
     /// Backup to read, or - for standard input.
     pub(crate) file: PathBuf,
-    /// Restore even if the cluster has keys. Keys that aren't in the backup remain unchanged, and so do locks
-    /// (keys that have a lease in both the cluster and the backup). Exits with 3 if that skips any key.
+    /// Merge the backup into a cluster that has keys. Keys that aren't in the backup remain unchanged, and so
+    /// do locks (keys that have a lease in both the cluster and the backup). Exits with 3 if that skips any
+    /// key.
     #[arg(long)]
-    pub(crate) overwrite: bool,
+    pub(crate) merge: bool,
     /// Continue just above the backup's revision, instead of far above it. Clients that have seen a later
     /// revision then miss changes without an error.
     #[arg(long)]

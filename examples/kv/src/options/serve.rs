@@ -78,9 +78,8 @@ pub(crate) struct ServeOptions {
     /// `bootstrap`. After that, change it with `raft-kv member`.
     #[arg(long, value_name = "ID/HOST:PORT,…")]
     pub(crate) cluster: Members,
-    /// Assert that this node's data directory has lost nothing. A new cluster can then start even if one of
-    /// its nodes is missing. Check the other nodes first: if this one did lose data, acknowledged writes can
-    /// be lost.
+    /// Assert that the cluster is new, so that it can start even if one of its nodes is missing. Only a data
+    /// directory that `bootstrap` has prepared vouches, so the flag does no harm after a lost disk.
     #[arg(long)]
     pub(crate) vouch: bool,
     /// Declare that the data directory was restored from a copy. The node sets its files aside, and has no
@@ -116,6 +115,9 @@ pub(crate) struct ServeOptions {
     /// `admin`), a space and a token of at least 16 characters.
     #[arg(long, value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
+    /// Without --tokens, give all permissions to anyone who can reach --http-addr, also from other machines.
+    #[arg(long)]
+    pub(crate) anonymous: bool,
     /// Load the certificates and tokens again whenever their files change. Without it, the node logs such a
     /// change, and loads the files at the next SIGHUP.
     #[arg(long)]
@@ -152,7 +154,8 @@ fn ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-pub(super) fn is_local(host: &str) -> bool {
+/// Returns whether a host is `localhost` or a loopback address.
+pub(crate) fn is_local(host: &str) -> bool {
     host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback())
 }
 
@@ -244,7 +247,7 @@ impl ServeOptions {
         if let Some(addr) = self.etcd_addr.filter(|addr| [self.http_addr, self.raft_addr].contains(addr)) {
             return Err(format!("--etcd-addr needs an address of its own, not {addr}"));
         }
-        let encrypted = self.https || self.plain_http || self.plain_text;
+        let encrypted = self.https || self.plain_http;
         let mut addrs =
             [Some(self.http_addr), self.etcd_addr.filter(|_| self.etcd_cert.is_none())].into_iter().flatten();
         if let Some(addr) = addrs.find(|addr| !encrypted && !addr.ip().is_loopback()) {
@@ -265,7 +268,8 @@ impl ServeOptions {
             ("--etcd-client", !self.etcd_client.is_empty()),
             ("--etcd-require-cert", self.etcd_require_cert),
         ];
-        if let Some((option, _)) = certified.into_iter().find(|(_, is_set)| *is_set) {
+        let certified = certified.into_iter().find_map(|(option, is_set)| is_set.then_some(option));
+        if let Some(option) = certified {
             if self.etcd_certificate().is_none() {
                 return Err(format!("{option} needs encryption: add --etcd-cert and --etcd-key, or --https"));
             }
@@ -273,7 +277,25 @@ impl ServeOptions {
                 return Err(format!("{option} needs the authority of the clients: add --etcd-client-ca"));
             }
         }
+        if let Some(opening) = self.opening(certified).filter(|_| self.tokens.is_none() && !self.anonymous) {
+            return Err(format!(
+                "{opening} could read and change all data: require tokens with --tokens, or use --anonymous \
+                 if you trust all of them"
+            ));
+        }
         self.tuning.check()
+    }
+
+    /// Describes the clients that must not get all permissions by accident. `certified` is an option that
+    /// makes etcd's port demand certificates.
+    fn opening(&self, certified: Option<&str>) -> Option<String> {
+        let http = self.http_addr;
+        if let Some(option) = certified {
+            return Some(format!("{option} protects only --etcd-addr, so all clients of {http}"));
+        }
+        let remote = [Some(http), self.etcd_addr].into_iter().flatten().find(|addr| !addr.ip().is_loopback());
+        let proxied = self.plain_http.then(|| format!("all clients of the proxy before {http}"));
+        remote.map(|addr| format!("all clients of {addr}")).or(proxied)
     }
 
     /// Returns the options without those that change while the server runs.
@@ -284,6 +306,7 @@ impl ServeOptions {
         let rest = ServeOptions {
             etcd_client: Vec::new(),
             etcd_require_cert: false,
+            anonymous: false,
             reload_credentials: false,
             ..self.clone()
         };
@@ -311,6 +334,39 @@ mod tests {
     struct Line {
         #[command(flatten)]
         options: ServeOptions,
+    }
+
+    #[test]
+    fn only_a_local_node_serves_anonymous_clients_unasked() {
+        let validate = |more: &str| {
+            let line = format!("start --id 1 --data-dir d --raft-addr 127.0.0.1:2 --cluster 1/kv:2 {more}");
+            Line::parse_from(line.split_whitespace()).options.validate()
+        };
+        let (local, https) = ("--http-addr 127.0.0.1:1", "--raft-ca a --raft-cert b --raft-key c --https");
+        let etcd = "--etcd-cert d --etcd-key e --etcd-addr";
+        for right in [
+            local.to_owned(),
+            format!("{local} --plain-text"),
+            format!("{local} {https} --etcd-addr [::1]:3"),
+        ] {
+            assert_eq!(validate(&right), Ok(()), "{right}");
+        }
+        for (open, named) in [
+            (format!("--http-addr 10.0.0.1:1 {https}"), "all clients of 10.0.0.1:1 could"),
+            ("--http-addr [::]:1 --plain-http".to_owned(), "all clients of [::]:1 could"),
+            (format!("{local} --plain-http"), "the proxy before 127.0.0.1:1"),
+            (format!("{local} {etcd} 10.0.0.1:3"), "all clients of 10.0.0.1:3 could"),
+            (format!("{local} {etcd} 127.0.0.1:3 --etcd-client-ca f"), "--etcd-client-ca protects only"),
+            (format!("{local} {https} --etcd-addr [::1]:3 --etcd-require-cert"), "clients of 127.0.0.1:1"),
+        ] {
+            let error = validate(&open).unwrap_err();
+            assert!(error.contains(named) && error.contains("--tokens"), "{open}: {error}");
+            for remedy in ["--tokens t", "--anonymous", "--anonymous --tokens t"] {
+                assert_eq!(validate(&format!("{open} {remedy}")), Ok(()), "{open} {remedy}");
+            }
+        }
+        let error = validate("--http-addr 10.0.0.1:1 --tokens t --plain-text").unwrap_err();
+        assert!(error.contains("--plain-http"), "{error}");
     }
 
     #[test]

@@ -7,13 +7,15 @@
 use std::net::IpAddr;
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use super::failure::Failure;
 
 /// The header with the id of the node that forwarded a request.
 pub(crate) const FORWARDED: &str = "x-raft-forwarded-by";
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// The headers with which browsers mark a request that the user hasn't made yet.
+const PREFETCH: [&str; 4] = ["sec-purpose", "purpose", "x-purpose", "x-moz"];
 /// The first segments of the paths that are served under any host name, because they reveal no data.
 const PROBES: [&str; 5] = ["version", "health", "ready", "livez", "readyz"];
 
@@ -91,15 +93,38 @@ impl Hosts {
     }
 }
 
-/// Returns whether a browser would have said which site sends this request, so that `Hosts::check` was able
-/// to check it. Browsers leave that out if the connection is neither encrypted nor within their machine.
-pub(crate) fn is_traceable(headers: &HeaderMap) -> bool {
-    let authority = headers.get(header::HOST).map(|host| String::from_utf8_lossy(host.as_bytes()));
-    let host = host(authority.as_deref().unwrap_or_default()).trim_start_matches('[').trim_end_matches(']');
-    let local = host.eq_ignore_ascii_case("localhost")
+/// Checks that a GET request which writes was meant: the image or link of any page can send one, and browsers
+/// load addresses in advance. [`Hosts::check`] has refused the requests that name another site.
+///
+/// # Errors
+/// Returns the response for a prefetch, and for a request whose site is unknown.
+pub(crate) fn check_writing_get(headers: &HeaderMap, is_encrypted: bool) -> Result<(), Failure> {
+    let text = |name| String::from_utf8_lossy(headers.get(name).map_or(&[], HeaderValue::as_bytes));
+    if PREFETCH.iter().any(|name| headers.contains_key(*name)) {
+        return Err(Failure::forbidden("/set doesn't write for a prefetch: open the address yourself"));
+    }
+    if headers.contains_key(SITE) {
+        return Ok(());
+    }
+    let authority = text("host");
+    let host = host(&authority).trim_matches(['[', ']']);
+    let is_local = host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    // A page of another site can't send the header of a forwarded request.
-    local || headers.contains_key(SITE) || headers.contains_key(FORWARDED)
+    // Browsers name no site if the connection is neither encrypted nor within their machine.
+    if !is_local && !is_encrypted {
+        return Err(Failure::forbidden(
+            "/set works only with HTTPS or a loopback address: otherwise, pages of other sites could use it",
+        ));
+    }
+    // PowerShell's `curl` calls itself Mozilla too.
+    let agent = text("user-agent");
+    if agent.starts_with("Mozilla/") && !agent.contains("PowerShell/") {
+        return Err(Failure::forbidden(
+            "this browser doesn't say which site sends a request, so /set can't trust it: use a newer one, or \
+             curl",
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -153,17 +178,32 @@ mod tests {
     }
 
     #[test]
-    fn browsers_say_who_sends_a_request_only_to_some_servers() {
-        let traceable = |host: &str, other: &'static str| {
-            let other = (HeaderName::from_static(other), "none".parse().unwrap());
-            is_traceable(&[(header::HOST, host.parse().unwrap()), other].into_iter().collect())
+    fn get_writes_only_for_programs_and_for_browsers_that_name_the_site() {
+        let writes = |host: &str, is_encrypted, others: &[(&'static str, &str)]| {
+            let headers = others.iter().copied().chain([("host", host)]);
+            let headers =
+                headers.map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()));
+            check_writing_get(&headers.collect(), is_encrypted).is_ok()
         };
-        for host in ["127.34.0.21:7001", "[::1]:7001", "localhost"] {
-            assert!(traceable(host, "accept"), "{host}");
-        }
-        for host in ["kv.example:7001", "10.0.0.1:7001", "localhost.example"] {
-            assert!(!traceable(host, "accept"), "{host}");
-            assert!(traceable(host, "sec-fetch-site") && traceable(host, FORWARDED));
+        let (browser, typed) = (("user-agent", "Mozilla/5.0 (X11) Firefox/89.0"), ("sec-fetch-site", "none"));
+        let shell = ("user-agent", "Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1");
+        for (host, is_local) in [
+            ("127.34.0.21:7001", true),
+            ("[::1]:7001", true),
+            ("localhost", true),
+            ("10.0.0.1:7001", false),
+            ("localhost.example", false),
+        ] {
+            for is_encrypted in [false, true] {
+                let writes = |others: &[_]| writes(host, is_encrypted, others);
+                for program in [("user-agent", "curl/8.5.0"), shell] {
+                    assert_eq!(writes(&[program]), is_local || is_encrypted, "{host} {program:?}");
+                }
+                assert!(writes(&[browser, typed]) && !writes(&[browser]), "{host}");
+                for name in PREFETCH {
+                    assert!(!writes(&[browser, typed, (name, "prefetch")]), "{host} {name}");
+                }
+            }
         }
     }
 }

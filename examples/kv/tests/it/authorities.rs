@@ -71,7 +71,7 @@ fn status(dir: &Path, addr: SocketAddr, client: Option<&str>, request: &str) -> 
 fn common_names_get_rights_and_the_two_authorities_stay_apart() {
     let (files, put, range) = (certificates(), "POST /v3/kv/put", "POST /v3/kv/range");
     let (dir, addrs) = (files.path(), [free_addr(), free_addr()]);
-    let mut cluster = Cluster::new(2, &["--https"]);
+    let mut cluster = Cluster::new(2, &["--https", "--anonymous"]);
     for (node, addr) in cluster.nodes.iter_mut().zip(addrs) {
         let id = node.id;
         let flags = format!(
@@ -87,7 +87,6 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
     for addr in addrs {
         wait_until("the client writes", || status(dir, addr, Some("apiserver"), put) == Some(200));
     }
-    first.wait_log(&["connections are encrypted, but any client has all rights", "--tokens"]);
     let watch = "GET /watch/node HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     let stream = exchange::<600>(dir, first.http, ["ca", "node-1.raft"], None, watch);
     assert!(stream.contains("data: "), "the HTTP port needs no certificate: {stream}");
@@ -138,11 +137,10 @@ fn the_check_names_what_is_wrong_with_the_certificates() {
         ("--etcd-cert expired.pem --etcd-key expired-key.pem".to_owned(), 2, "has expired"),
         ("--etcd-cert server.pem --etcd-key server-key.pem".to_owned(), 0, "isn't valid for 127.0.0.1"),
         (format!("{of_node} --etcd-client apiserver"), 2, "a colon and a common name"),
-        (format!("{of_node} --etcd-client-ca missing.pem"), 2, "missing.pem"),
-        (format!("{of_node} --etcd-client-ca ca.pem"), 2, "pass for each other"),
-        (format!("{related} --etcd-client-ca below.pem"), 2, "pass for each other"),
-        (of_node.to_owned(), 0, "reaches 127.0.0.1:1 or 127.0.0.1:3 can read"),
-        (format!("{of_node} --etcd-require-cert"), 0, "reaches 127.0.0.1:1 can read"),
+        (format!("{of_node} --anonymous --etcd-client-ca missing.pem"), 2, "missing.pem"),
+        (format!("{of_node} --anonymous --etcd-client-ca ca.pem"), 2, "pass for each other"),
+        (format!("{related} --anonymous --etcd-client-ca below.pem"), 2, "pass for each other"),
+        (format!("{of_node} --etcd-require-cert"), 2, "all clients of 127.0.0.1:1 could read"),
     ] {
         let line = format!("{start} {options}");
         program().args(line.split(' ')).current_dir(&dir).reports(code, expected);

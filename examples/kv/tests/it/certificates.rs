@@ -212,7 +212,7 @@ fn a_certificate_is_loaded_by_itself_once_it_is_valid() {
 
 #[test]
 fn a_reload_refuses_new_files_as_a_check_does_but_not_those_in_use() {
-    let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--https"]));
+    let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--https", "--anonymous"]));
     let (node, for_etcd) = (&mut cluster.nodes[0], Files::new());
     files.use_for(node);
     node.serve_etcd();

@@ -60,7 +60,7 @@ fn programs_get_one_json_object_from_each_command() {
     assert_eq!((&keys["keys"][0]["key"], &keys["keys"][1]["key_base64"]), (&json!("key"), &json!("/w==")));
     for (arguments, field, expected) in [
         (&["backup", &file][..], "keys", json!(2)),
-        (&["restore", &file, "--overwrite"], "keys", json!(2)),
+        (&["restore", &file, "--merge"], "keys", json!(2)),
         (&["health"], "status", json!("ok")),
         (&["health", "--ready"], "status", json!("ok")),
         (&["member", "list"], "leader", json!(1)),
@@ -103,7 +103,7 @@ fn a_backup_moves_all_data_to_another_cluster() {
     old.nodes[0].command(&["backup", &last]).reports(4, "can't be served");
     let saved = old.nodes[0].command(&["backup", &last, "--stale"]).succeeds();
     assert!(saved.contains("Acknowledged writes can be missing"), "{saved}");
-    assert_eq!(new.nodes[0].command(&["restore", &last, "--overwrite"]).succeeds(), "restored 200 keys\n");
+    assert_eq!(new.nodes[0].command(&["restore", &last, "--merge"]).succeeds(), "restored 200 keys\n");
 }
 
 /// Starts a server that says that it is healthy, and has this answer to anything else. Returns its address

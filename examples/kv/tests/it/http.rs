@@ -110,6 +110,12 @@ fn the_browser_paths_set_and_get_keys() {
     // The page of another site can have an image with this address.
     let elsewhere = "GET /set?key=i&value=1 HTTP/1.1\r\nhost: 10.0.0.1:7001\r\nconnection: close\r\n\r\n";
     assert!(exchange(node.http, elsewhere.as_bytes()).unwrap().starts_with(b"HTTP/1.1 403"));
+    for unmeant in [("user-agent", "Mozilla/5.0"), ("sec-purpose", "prefetch;prerender")] {
+        assert_eq!(request(node.http, "GET", "/set?key=i&value=1", &[unmeant], b"").unwrap().status, 403);
+    }
+    assert_eq!(node.get("/get?key=i").unwrap().status, 404);
+    let typed = [("user-agent", "Mozilla/5.0"), ("sec-fetch-site", "none")];
+    assert_eq!(request(node.http, "GET", "/set?key=t&value=1", &typed, b"").unwrap().status, 200);
     let conditional = request(node.http, "GET", "/set?key=a+b&value=2", &[("if-none-match", "*")], b"");
     assert_eq!(conditional.unwrap().status, 400);
     let missing = node.get("/get?key=c&consistency=stale").unwrap();

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
-use raft_live::launcher::Process;
+use raft_live::launcher::{Process, signal};
 
 use crate::harness::{Cluster, program, wait_for, wait_until};
 
@@ -64,7 +64,37 @@ fn the_check_refuses_an_open_raft_port_as_the_start_does() {
     let settings = SETTINGS.replace("127.0.0.1", "192.0.2.1");
     let error = check(settings.as_bytes(), TOKENS.as_bytes(), &[("RAFT_KV_PLAIN_HTTP", "true")]).unwrap();
     assert!(error.contains("--plain-text"), "{error}");
-    assert_eq!(check(settings.as_bytes(), TOKENS.as_bytes(), &[("RAFT_KV_PLAIN_TEXT", "true")]), None);
+    let trusted = [("RAFT_KV_PLAIN_TEXT", "true"), ("RAFT_KV_PLAIN_HTTP", "true")];
+    assert_eq!(check(settings.as_bytes(), TOKENS.as_bytes(), &trusted), None);
+}
+
+#[test]
+fn a_forgotten_line_for_tokens_is_refused_unless_a_variable_allows_it() {
+    let settings = SETTINGS.replace("tokens = 'tokens'", "");
+    let variables = [("RAFT_KV_PLAIN_HTTP", "true"), ("RAFT_KV_ANONYMOUS", "true")];
+    let error = check(settings.as_bytes(), b"", &variables[..1]).unwrap();
+    assert!(error.contains("all clients of 192.0.2.1:7001") && error.contains("--anonymous"), "{error}");
+    assert_eq!(check(settings.as_bytes(), b"", &variables), None);
+}
+
+#[test]
+fn a_reload_drops_the_tokens_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (settings, tokens) = (dir.path().join("node.toml"), dir.path().join("tokens"));
+    fs::write(&tokens, TOKENS).unwrap();
+    fs::write(&settings, format!("tokens = '{}'", tokens.display())).unwrap();
+    let mut cluster = Cluster::new(1, &["--config", settings.to_str().unwrap()]);
+    let node = &mut cluster.nodes[0];
+    node.start();
+    let status = || node.get("/backup").map(|response| response.status).ok();
+    wait_until("the node demands a token", || status() == Some(401));
+    fs::write(&settings, "").unwrap();
+    signal("HUP", node.pid());
+    node.wait_log(&["without `tokens`, all clients could read"]);
+    assert_eq!(status(), Some(401));
+    fs::write(&settings, "anonymous = true").unwrap();
+    signal("HUP", node.pid());
+    wait_until("the node serves anyone", || status() == Some(200));
 }
 
 #[test]

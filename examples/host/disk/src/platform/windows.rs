@@ -84,6 +84,15 @@ pub(crate) fn open_any(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }
 
+/// Fails unless this is a machine for development. A variable says so, because a program could carry a
+/// setting into production.
+pub(crate) fn check_durability() -> io::Result<()> {
+    const WHY: &str = "Windows can't sync a directory, so a power failure could lose acknowledged writes. Use \
+                       Linux in production. For development, set the environment variable RAFT_DEVELOPMENT=1";
+    let is_allowed = std::env::var_os("RAFT_DEVELOPMENT").is_some_and(|value| value == "1");
+    if is_allowed { Ok(()) } else { Err(io::Error::new(io::ErrorKind::Unsupported, WHY)) }
+}
+
 /// Returns at once, because Windows documents no way to sync a directory. A power failure may undo a rename.
 pub(crate) fn sync_directory(_dir: &File) -> io::Result<()> {
     Ok(())

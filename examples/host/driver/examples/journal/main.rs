@@ -55,8 +55,10 @@ fn bootstrap(dir: &Path, id: NodeId, voters: &[NodeId]) -> Result<()> {
 fn start(dir: &Path, id: NodeId) -> Result<Server> {
     let mut disk = DiskStorage::open(dir, &identity(id), Options::default())?;
     disk.set_streaming(true);
-    let file =
-        File::options().read(true).write(true).create(true).truncate(true).open(dir.join("journal"))?;
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.read(true).write(true).create(true).truncate(true).open(dir.join("journal"))?;
     let mut config = Config::new(id, RandomState::new().hash_one(id));
     // The transport reports the end of each stream, so the leader needn't guess when a long one has failed.
     config.snapshot_retry_ticks = 36_000;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
 use raft_driver::{Batch, Codec, DurableMachine, Record, WriteSnapshot};
@@ -30,9 +30,12 @@ impl Counter {
     }
 
     fn store(&self) -> io::Result<()> {
-        let new = self.dir.join("count.new");
-        fs::write(&new, self.encode()?)?;
-        File::options().write(true).open(&new)?.sync_all()?;
+        let (new, mut options) = (self.dir.join("count.new"), File::options());
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options.write(true).create(true).truncate(true).open(&new)?;
+        file.write_all(&self.encode()?)?;
+        file.sync_all()?;
         fs::rename(new, self.dir.join("count.json"))
     }
 }
@@ -41,6 +44,10 @@ impl DurableMachine for Counter {
     type Output = u64;
 
     const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
+
+    fn has_data(&mut self) -> io::Result<bool> {
+        Ok(self.count > 0)
+    }
 
     fn records(&mut self) -> io::Result<Vec<Record>> {
         Ok(self.records.iter().map(|(key, value)| Record { key: *key, value: value.clone() }).collect())

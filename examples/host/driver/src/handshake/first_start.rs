@@ -10,6 +10,9 @@
 //! | is such a lone voter, too | stops if that one has the lower id, and otherwise waits for its decision | as above |
 //! | was bootstrapped with other voters, and waits for them | stops | begins |
 //! | is empty or absent | begins | begins |
+//!
+//! The first node of a cluster that has grown may list no other member. So a lone voter also waits for the
+//! [claims](super::claims) of former peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +25,8 @@ use super::refusal::{Code, Rejection};
 /// A member is absent after this many ticks and this time without a response.
 const ABSENT_TICKS: u64 = 20;
 const ABSENT_TIME: Duration = Duration::from_secs(1);
+/// The time for which a lone voter waits for former peers. They pause for up to a second between attempts.
+const CLAIMS_TIME: Duration = Duration::from_secs(2);
 
 /// The condition that a node's response to a handshake reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,18 +69,26 @@ pub(crate) struct FirstStart {
     with_data: BTreeMap<NodeId, u64>,
     members: BTreeSet<NodeId>,
     timeout: u64,
+    /// The ticks for which former peers may still claim this node.
+    unclaimed: u64,
 }
 
 impl FirstStart {
     pub(crate) fn new(lone_voter: Option<NodeId>, members: BTreeSet<NodeId>, tick: Duration) -> FirstStart {
         let timeout = ABSENT_TICKS.max(ABSENT_TIME.div_duration_f64(tick) as u64);
         let awaited = members.iter().map(|id| (*id, timeout)).collect();
-        FirstStart { lone_voter, awaited, with_data: BTreeMap::new(), members, timeout }
+        FirstStart { lone_voter, awaited, with_data: BTreeMap::new(), members, timeout, unclaimed: 0 }
+    }
+
+    /// Lets a lone voter wait for former peers.
+    pub(crate) fn await_claims(mut self, tick: Duration) -> FirstStart {
+        self.unclaimed = self.lone_voter.map_or(0, |_| CLAIMS_TIME.div_duration_f64(tick).ceil() as u64);
+        self
     }
 
     /// Returns whether the node's groups must wait.
     pub(crate) fn is_greeting(&self) -> bool {
-        !self.awaited.is_empty()
+        !self.awaited.is_empty() || self.unclaimed > 0
     }
 
     /// Returns whether this is a lone voter that may yet stop.
@@ -84,6 +97,7 @@ impl FirstStart {
     }
 
     pub(crate) fn tick(&mut self, is_connected: impl Fn(NodeId) -> bool) {
+        self.unclaimed = self.unclaimed.saturating_sub(1);
         self.awaited.retain(|_, left| {
             *left -= 1;
             *left > 0

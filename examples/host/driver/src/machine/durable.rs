@@ -58,6 +58,10 @@ use super::record::Record;
 /// impl DurableMachine for Counter {
 ///     type Output = u64;
 ///
+///     fn has_data(&mut self) -> io::Result<bool> {
+///         Ok(self.load()?.0 > 0)
+///     }
+///
 ///     fn records(&mut self) -> io::Result<Vec<Record>> {
 ///         Ok(self.load()?.1.into_iter().map(|(key, value)| Record { key, value }).collect())
 ///     }
@@ -84,8 +88,10 @@ use super::record::Record;
 ///     }
 ///
 ///     fn install(&mut self, from: &mut dyn Read) -> io::Result<()> {
-///         let new = self.0.with_extension("new");
-///         let mut file = File::create(&new)?;
+///         let (new, mut options) = (self.0.with_extension("new"), File::options());
+///         #[cfg(unix)]
+///         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+///         let mut file = options.write(true).create(true).truncate(true).open(&new)?;
 ///         io::copy(from, &mut file)?;
 ///         file.sync_all()?;
 ///         fs::rename(new, &self.0)
@@ -135,13 +141,12 @@ pub trait DurableMachine: Send + 'static {
 
     /// Returns whether the machine has data that a new one lacks. The node asks at a start without records,
     /// and then refuses to run, because the other nodes wouldn't get that data:
-    /// [import](crate::backup::NewCluster::import) it instead. Default: false.
+    /// [import](crate::backup::NewCluster::import) it instead. Return false for a database that has only the
+    /// schema which each node creates.
     ///
     /// # Errors
     /// Returns an error if the state can't be read.
-    fn has_data(&mut self) -> io::Result<bool> {
-        Ok(false)
-    }
+    fn has_data(&mut self) -> io::Result<bool>;
 
     /// Returns the latest record for each key, in any order. A new machine has none.
     ///

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_proto::Term;
 
 use super::answer::AnyWrite;
 
@@ -14,6 +15,8 @@ pub struct Attempt {
     /// The command without its request id, if it still needs the machine's `check`.
     pub unchecked: Option<Bytes>,
     pub forwards: bool,
+    /// The only term in which the write may be proposed.
+    pub term: Option<Term>,
     pub is_urgent: bool,
     /// The time on the node's clock at which the caller gives up.
     pub deadline: Duration,

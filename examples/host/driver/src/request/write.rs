@@ -45,6 +45,9 @@ pub enum WriteError {
     /// The write was not proposed, because the group gets more writes than it can finish in time. It has no
     /// effect and never will.
     Overloaded,
+    /// The write was not proposed, because it belongs to a job of `Host::while_leading` whose leadership has
+    /// ended. It has no effect and never will.
+    Deposed,
     /// The write was not proposed, because the leader's disk is full.
     DiskFull,
     /// The write was not proposed, because the command is too large.
@@ -82,6 +85,7 @@ impl fmt::Display for WriteError {
             WriteError::CatchingUp => {
                 f.write_str("this node is still catching up with its leader; retry, or use another node")
             }
+            WriteError::Deposed => f.write_str("the leadership for which this job was started has ended"),
             WriteError::Overloaded => f.write_str("too many requests are waiting"),
             WriteError::DiskFull => {
                 f.write_str("the leader's disk is full; enlarge its volume, and writes work again")

@@ -1,5 +1,7 @@
 //! Waits for changes of a group: its leader, its members, and the progress of its state machine.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_core::ReadMode;
@@ -11,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::host::handle::{Boxed, Host, RETRY};
+use crate::host::handle::{Boxed, Host, RETRY, Tenure};
 use crate::host::shared_group::Published;
 
 /// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
@@ -129,23 +131,33 @@ impl<M: Machine> Host<M> {
         Some(false)
     }
 
-    /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term.
-    /// It is dropped when the leadership ends, and started again with the next one. A
-    /// [`LeaderPolicy`](crate::LeaderPolicy) doesn't wait for the job, so a long job should write its
-    /// progress.
+    /// Runs a job while this node leads and has applied all entries of earlier terms. The job is dropped when
+    /// the leadership ends, and started again with the next one. A [`LeaderPolicy`](crate::LeaderPolicy)
+    /// doesn't wait for the job, so a long job should write its progress.
     ///
-    /// Returns the output of the first job that finishes, or `None` when the node has ended.
+    /// The job gets a handle and the term. **Write through that handle**: it and its clones write to this
+    /// group only in that term, and fail with [`WriteError::Deposed`](crate::WriteError::Deposed) afterwards.
+    /// They forward no membership change either. A leader learns late that it was replaced, so the jobs of
+    /// two nodes can overlap for a moment. Give other systems the term as a fencing token.
     ///
-    /// A leader learns late that it was replaced, so the jobs of two nodes can overlap for a moment. If that
-    /// matters, write through a handle [`without_forwarding`](Host::without_forwarding), and give other
-    /// systems the term as a fencing token.
-    pub async fn while_leading<F: Future>(&self, mut job: impl FnMut(Term) -> F) -> Option<F::Output> {
+    /// Returns the output of the first job that finishes without such a failure, or `None` when the node has
+    /// ended.
+    pub async fn while_leading<F: Future>(
+        &self,
+        mut job: impl FnMut(Host<M>, Term) -> F,
+    ) -> Option<F::Output> {
         loop {
             let view = self.when(|now| now.is_established).await?;
+            let tenure =
+                Arc::new(Tenure { group: self.group.id, term: view.term, has_refused: false.into() });
+            let run = async {
+                let output = job(Host { tenure: Some(tenure.clone()), ..self.clone() }, view.term).await;
+                (!tenure.has_refused.load(Ordering::Acquire)).then_some(output)
+            };
             tokio::select! {
                 biased;
                 _ = self.when(|now| now.view != view) => {}
-                output = job(view.term) => return Some(output),
+                Some(output) = run => return Some(output),
             }
         }
     }

@@ -39,9 +39,7 @@ impl Settings {
     async fn ask_and_bootstrap(&self) -> Result<(), StartError> {
         let (node, tls) = (self.for_node(), self.load_tls()?.map(Arc::new));
         let bootstrap = Bootstrap::begin(&node, || self.open_disk())?;
-        let is_local =
-            self.listener.as_ref().is_some_and(|it| it.local_addr().is_ok_and(|it| it.ip().is_loopback()));
-        let limit = if is_local { LOCAL_TIMEOUT } else { Duration::MAX };
+        let limit = if self.has_local_listener() { LOCAL_TIMEOUT } else { Duration::MAX };
         let mut inquiries = JoinSet::new();
         for (id, addr) in node.peers() {
             let (own, tls) = (bootstrap.own.clone(), tls.clone());

@@ -38,7 +38,7 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
     let mut health = follower.cluster_health().await;
     health.members[2].problems.push(Problem::new(ProblemKind::Repaired, "check its disk"));
     assert!(Response::ClusterHealth(health).to_string().ends_with("; node 3: check its disk"));
-    assert_eq!(ask(&follower, "remove 4").await, Err(AdminError::Refused("node 4 is not a member".into())));
+    assert_eq!(ask(&follower, "remove 4").await, Err(AdminError::NotAMember(id(4))));
     let replaced = ask(&follower, &format!("replace 3 4 {}", site.addr(4))).await.unwrap();
     assert!(
         replaced.starts_with("node 4 has replaced node 3") && replaced.ends_with("[1, 2, 4]"),

@@ -299,13 +299,10 @@ fn refusals() -> Vec<Step> {
         Ask(2, role(4, true), Both("Refused(*its address is required*)")),
         Ask(2, replace(5, member(2, false, "node:2")), Both("Refused(*only a voter can replace*)")),
         Ask(2, change(ConfChangeKind::Remove, &[1, 2, 3]), Both("Refused(*no voters*)")),
-        // A node that isn't a member is gone already, but an operator has probably mistyped its id.
-        Ask(2, remove(9), Both("Ok([1, 2, 3], [])")),
-        Ask(
-            2,
-            remove(9).administered(),
-            HostOnly { host: "Refused(\"node 9 is not a member\")", node: "Ok([1, 2, 3], [])" },
-        ),
+        // An operator has probably mistyped the id.
+        Ask(2, remove(9), Both("NotAMember(*9*)")),
+        Ask(2, remove(9).administered(), Both("NotAMember(*9*)")),
+        Ask(2, change(ConfChangeKind::Remove, &[3, 9]), Both("NotAMember(*9*)")),
         // Nothing has changed, so the cluster still survives a crash.
         Await(1, |it| it.conf_state.voters == [1, 2, 3] && it.conf_state.learners.is_empty()),
         Stop(3),

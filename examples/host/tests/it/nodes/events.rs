@@ -26,7 +26,7 @@ async fn the_events_end_with_the_node_which_then_no_longer_leads() {
     let view = node.view();
     assert_eq!((view.role, view.leader), (RoleKind::Follower, None));
     assert_eq!([events.next().await, events.next().await], [Some(Event::View(view)), None]);
-    assert_eq!(node.while_leading(|_| async {}).await, None);
+    assert_eq!(node.while_leading(|_, _| async {}).await, None);
     assert_eq!(soon(node.ready()).await, Err("the node has stopped".to_owned()));
 }
 
@@ -48,7 +48,7 @@ async fn a_job_follows_the_leadership_and_waits_for_the_earlier_entries() {
         .map(|(number, node)| {
             let log = log.clone();
             tokio::spawn(async move {
-                let job = |_: Term| {
+                let job = |_, _: Term| {
                     log.send(format!("{number} begins at {}", node.read_stale(InMemory::count))).unwrap();
                     let running = Running(log.clone(), number);
                     async move {

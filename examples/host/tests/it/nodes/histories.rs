@@ -11,6 +11,8 @@ fn never_ticks(settings: &mut Settings) {
     settings.timeout = Duration::from_secs(10);
     // A node that catches up needs ticks to repeat its requests.
     settings.vouch = true;
+    // A single voter would count ticks while it waits for former peers.
+    settings.has_new_address = true;
 }
 
 /// Begins a cluster that has applied three writes, and has no identity. Its first node leads.

@@ -86,6 +86,10 @@ impl DurableMachine for Database {
 
     const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
 
+    fn has_data(&mut self) -> io::Result<bool> {
+        Ok(self.copy().count > 0)
+    }
+
     fn records(&mut self) -> io::Result<Vec<Record>> {
         Ok(self.copy().records.into_iter().map(|(key, value)| Record { key, value }).collect())
     }

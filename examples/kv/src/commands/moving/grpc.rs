@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsConnector;
 
 use crate::Exit;
+use crate::commands::requests::check_unencrypted;
 use crate::options::EtcdOptions;
 
 /// Timeout for connecting.
@@ -42,9 +43,13 @@ impl Etcd {
     /// Connects to the first member that responds.
     pub(super) async fn connect(options: &EtcdOptions) -> Result<Etcd, Exit> {
         let tls = tls(options).map_err(Exit::Usage)?;
-        let members = options.etcd.iter().map(|url| member(url, tls.is_some())).collect::<Result<_, _>>()?;
+        let members: Vec<Uri> =
+            options.etcd.iter().map(|url| member(url, tls.is_some())).collect::<Result<_, _>>()?;
         let mut user = None;
         if let (Some(name), Some(file)) = (&options.etcd_user, &options.etcd_password_file) {
+            for member in members.iter().filter_map(Uri::authority).filter(|_| tls.is_none()) {
+                check_unencrypted("etcd's password", member.as_str(), "--etcd-ca")?;
+            }
             let password = read_text(file).map_err(Exit::Usage)?.trim_end_matches(['\r', '\n']).to_owned();
             user = Some(AuthenticateRequest { name: name.clone(), password });
         }

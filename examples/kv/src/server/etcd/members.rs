@@ -71,6 +71,7 @@ async fn administer(
     api.service.node.administer(request).deadline(deadline).await.map_err(|error| match error {
         AdminError::NoLeader(_) => Error::NO_LEADER,
         AdminError::Refused(_) | AdminError::NotDone(_) | AdminError::StillLearner { .. } => refused,
+        AdminError::NotAMember(_) => refusal(Code::NotFound, "member not found"),
         AdminError::TakenBy(_) => Error::LEADER_CHANGED,
         _ => Error::TIMEOUT,
     })

@@ -24,12 +24,6 @@ pub(super) async fn write(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let (change, settings) = (change.into(), &api.service.settings);
-    // Only `/set` writes with GET, which the image or link of any page can do.
-    if head.method == Method::GET && !(settings.https || head.traceable) {
-        return Err(Failure::forbidden(
-            "/set works only with HTTPS or a loopback address: otherwise, pages of other sites could use it",
-        ));
-    }
     if head.method == Method::GET && head.conditions != Conditions::default() {
         return Err(Failure::bad_request("only /kv/{key} supports if-match and if-none-match"));
     }

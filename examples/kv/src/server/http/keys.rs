@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_kv::command::Operation;
@@ -12,7 +12,7 @@ use super::data;
 use super::request::{self, Head};
 use super::response::Page;
 use crate::web::failure::Failure;
-use crate::web::text;
+use crate::web::{origin, text};
 
 pub(super) async fn put(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
     let key = request::key_of_path(&head.uri)?;
@@ -47,13 +47,18 @@ pub(super) async fn list(State(api): Shared, head: Head) -> Result<Response, Fai
     Ok(page.map_err(Failure::read_refused)?.into_response(memory))
 }
 
-pub(super) async fn demo_set(State(api): Shared, head: Result<Head, Failure>) -> Response {
+pub(super) async fn demo_set(
+    State(api): Shared,
+    headers: HeaderMap,
+    head: Result<Head, Failure>,
+) -> Response {
     let set = async {
         if !api.browser_writes {
             return Err(Failure::forbidden(
                 "writing with GET is disabled: use PUT /kv/{key}, or --browser-writes",
             ));
         }
+        origin::check_writing_get(&headers, api.service.settings.https)?;
         let head = head?;
         let [key, value] = text::query(head.uri.query(), ["key", "value"]).map_err(Failure::bad_request)?;
         let (Some(key), Some(value)) = (key, value) else {

@@ -139,6 +139,7 @@ async fn administer(api: &Api, head: &Head, request: Request) -> Result<Response
         }
         Err(AdminError::NoLeader(why)) => Err(Failure::unavailable(format!("nothing was done: {why}"))),
         Err(AdminError::NotDone(why) | AdminError::Refused(why)) => Err(Failure::conflict(why)),
+        Err(error @ AdminError::NotAMember(_)) => Err(Failure::conflict(error.to_string())),
         Err(AdminError::Unreachable(why)) => Err(Failure::unavailable(why)),
         Err(error @ AdminError::TakenBy(_)) => Err(Failure::taken(error)),
         Err(error) => Err(Failure::change_unknown(error.to_string())),

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use crate::server::peers::{Outgoing, TIMEOUT};
 use crate::web::failure::Failure;
-use crate::web::origin::is_traceable;
 use crate::web::text;
 use conditions::{Change, Conditions, TaggedChange};
 
@@ -33,8 +32,6 @@ pub(super) struct Head {
     /// The client's token.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) deadline: Instant,
-    /// Whether a browser would have said which site sends the request.
-    pub(super) traceable: bool,
     /// The conditions of a read. Those of a write are in `uri`.
     pub(super) conditions: Conditions,
 }
@@ -65,7 +62,6 @@ impl Head {
             method,
             uri,
             conditions,
-            traceable: is_traceable(headers),
             session: session(headers)?,
             content_type: headers.get(header::CONTENT_TYPE).cloned(),
             authorization: headers.get(header::AUTHORIZATION).cloned().map(|mut token| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_etcd::messages::RangeRequest;
-use raft_host::WriteOptions;
+use raft_host::{Host, WriteOptions};
 use raft_kv::command::leases::{LeaseCommand, SINCE};
 use raft_kv::machine::{Answer, View};
 use raft_kv_store::ticker::{INTERVAL, Ticker};
@@ -118,10 +118,10 @@ impl Service {
 
     /// Ends leases whenever this node leads.
     pub(super) async fn run_lease_clock(&self) {
-        self.here.while_leading(|_| self.tick_while_leading()).await;
+        self.here.while_leading(|leader, _| self.tick_while_leading(leader)).await;
     }
 
-    async fn tick_while_leading(&self) {
+    async fn tick_while_leading(&self, leader: Host<Replica>) {
         let (start, mut ticker, mut due) = (Instant::now(), Ticker::default(), interval(INTERVAL));
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -134,7 +134,7 @@ impl Service {
             };
             let command = LeaseCommand::Tick(made.tick).encode();
             let options = WriteOptions::new().deadline(self.deadline()).single_attempt(true).urgent(true);
-            let applied = self.here.write_with(command, options).await;
+            let applied = leader.write_with(command, options).await;
             let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else {
                 // Renewals fail too, for example because the disk is full. So this time must not count.
                 ticker = Ticker::default();

@@ -68,8 +68,8 @@ fn a_restore_keeps_revisions_and_leases_and_ends_all_watches() {
         now
     };
     assert_eq!(ends(&[0], &["--keep-revision"]), revision(saved.header) + 1);
-    ends(&[0], &["--keep-revision", "--overwrite"]);
-    let now = ends(&[0, seen + 1_000], &["--overwrite"]);
+    ends(&[0], &["--keep-revision", "--merge"]);
+    let now = ends(&[0, seen + 1_000], &["--merge"]);
     assert!(now > seen + 1_000_000_000 && now < 10_i64.pow(14), "{now}");
     assert!(client.time_to_live(7) > 3_000);
     assert_eq!(run(&new, &["restore", &file]).unwrap_err().0, 2);
@@ -98,10 +98,7 @@ fn backups_of_each_format_are_restored_and_other_files_are_refused() {
     }
     for (format, lease) in [("3", 0), ("4", 7), ("5", 7)] {
         let file = formats.join(format).join("backup");
-        assert_eq!(
-            run(&servers, &["restore", file.to_str().unwrap(), "--overwrite"]).unwrap()["keys"],
-            1_500
-        );
+        assert_eq!(run(&servers, &["restore", file.to_str().unwrap(), "--merge"]).unwrap()["keys"], 1_500);
         assert_eq!(servers.clients[0].get("key-1").unwrap().lease, lease);
     }
 }
@@ -114,7 +111,7 @@ fn a_restore_that_skips_keys_says_so() {
         servers.clients[0].attach(&format!("lock/{lease}"), lease).unwrap();
     }
     run(&old, &["backup", &path(&old, "backup")]).unwrap();
-    let (code, printed) = run(&new, &["restore", &path(&old, "backup"), "--overwrite"]).unwrap_err();
+    let (code, printed) = run(&new, &["restore", &path(&old, "backup"), "--merge"]).unwrap_err();
     let printed: Value = serde_json::from_str(&printed).unwrap();
     assert_eq!(["keys", "leases", "skipped_keys", "skipped_leases"].map(|it| &printed[it]), [100, 1, 1, 1]);
     assert_eq!((code, new.clients[0].get("lock/1"), all(&new.clients[0]).count), (3, None, 100));

@@ -147,7 +147,7 @@ fn a_server_grants_locks_and_restores_on_data_of_each_format() {
                 request(etcd, "POST", path, &[], body.as_bytes()).is_ok_and(|it| it.status == 200)
             });
         }
-        node.command(&["restore", "--overwrite", kept.join("backup").to_str().unwrap()]).succeeds();
+        node.command(&["restore", "--merge", kept.join("backup").to_str().unwrap()]).succeeds();
         node.kill();
     }
 }

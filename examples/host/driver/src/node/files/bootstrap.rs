@@ -14,6 +14,9 @@ impl NodeSettings {
     /// of them**, with the same members, while its node isn't running. They elect their first leader once all
     /// have [started](crate::node::Node::start). A node that you add later, or that has lost its disk, only starts.
     ///
+    /// A single voter takes no write in the first two seconds of its first start, so that the members of a
+    /// cluster that it has lost can stop it.
+    ///
     /// Make this a command that an operator runs. **Never call it because the directory is empty**, or from a
     /// boot script: after lost disks, that could create a second cluster.
     ///
@@ -103,7 +106,9 @@ pub(crate) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
         Some(_) if settings.vouch => None,
         _ => return FirstStart::default(),
     };
-    FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick)
+    let greeting = FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick);
+    let has_address = settings.advertise.is_some() || settings.members.contains_key(&settings.id);
+    if has_address && !settings.has_new_address { greeting.await_claims(settings.tick) } else { greeting }
 }
 
 /// Lets only one of the listed members begin a cluster from existing data. A greeting can't decide that,

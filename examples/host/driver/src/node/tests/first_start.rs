@@ -32,6 +32,28 @@ fn a_lone_voter_begins_if_its_members_are_empty_or_absent() {
 }
 
 #[test]
+fn a_lone_voter_that_lists_no_peer_waits_for_its_former_ones_only_at_its_first_start() {
+    for downtime in [0, 1, 5, 30] {
+        let mut world = World::new(3);
+        assert_eq!(world.write(1, "a"), Ok(1));
+        world.wipe(1);
+        world.run(downtime);
+        world.start_alone(1, 1);
+        assert!(matches!(world.write(1, "b"), Err(WriteError::NotProposed(_))), "{downtime} s");
+        assert!(matches!(world.failed.remove(&1), Some(Fatal::SecondCluster { .. })));
+    }
+    let mut world = World::empty();
+    world.site.tune = |settings| settings.election_ticks = 5;
+    world.start_alone(1, 1);
+    assert_eq!((world.write(1, "a"), world.now.as_secs()), (Ok(1), 2));
+    world.nodes.clear();
+    let restarted = world.now;
+    world.start(1, 1);
+    assert_eq!(world.write(1, "b"), Ok(2));
+    assert!(world.now - restarted < Duration::from_secs(2), "{:?}", world.now - restarted);
+}
+
+#[test]
 fn a_lone_voter_takes_no_write_beside_a_member_with_a_cluster() {
     // Node 4 was never a member, so no other node greets it.
     for (node, peers) in [(1, "running"), (3, "running"), (4, "running"), (4, "restarted"), (4, "damaged")] {
@@ -145,4 +167,26 @@ fn empty_nodes_that_vouch_begin_without_an_absent_member() {
     let mut world = World::empty();
     [1, 2].into_iter().for_each(|node| world.start_vouching(node, true));
     assert_eq!(world.write(1, "a"), Ok(1));
+}
+
+#[test]
+fn a_node_that_has_lost_its_disk_ignores_a_leftover_vouch() {
+    let mut world = World::new(3);
+    if world.settle().0 != 1 {
+        world.ask(1, |done| Request::transfer(Some(id(1)), done)).unwrap();
+    }
+    world.nodes.remove(&3);
+    assert_eq!(world.write(1, "a"), Ok(1));
+    world.nodes.clear();
+    world.wipe(2);
+    for node in [2, 3] {
+        let mut settings = world.settings(node, 3);
+        settings.vouch = true;
+        world.start_with(node, settings);
+    }
+    world.run(30);
+    assert!(world.read(3).is_err());
+    world.start(1, 3);
+    world.settle();
+    assert_eq!(world.read(3), Ok(1));
 }

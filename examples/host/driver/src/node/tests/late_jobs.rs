@@ -15,6 +15,10 @@ pub(super) struct Database(Arc<Mutex<BTreeMap<u32, Vec<u8>>>>);
 impl DurableMachine for Database {
     type Output = ();
 
+    fn has_data(&mut self) -> io::Result<bool> {
+        Ok(false)
+    }
+
     fn records(&mut self) -> io::Result<Vec<Record>> {
         Ok(self.0.lock().unwrap().clone().into_iter().map(|(key, value)| Record { key, value }).collect())
     }
