@@ -126,7 +126,7 @@ mod tests {
         let (first, second) = (issue(1).unwrap(), issue(2).unwrap());
         assert_eq!([first.check("node-1.raft"), second.check("10.0.0.1")], [Ok(()), Ok(())]);
         assert!(second.check("node-1.raft").is_err());
-        fs::remove_file(&first.key).unwrap();
+        std::fs::remove_file(&first.key).unwrap();
         assert!(issue(1).unwrap_err().contains("node-1.pem: the file exists"));
         assert!(!first.key.exists());
     }

@@ -39,7 +39,9 @@ struct Bench {
 impl Bench {
     fn send(&mut self) {
         self.sent += 1;
-        self.cluster.nodes[&(self.sent % self.nodes + 1)].send(&format!("once {} 1 {WRITE}", self.sent));
+        // The log has at least one entry for each write that has succeeded.
+        let line = format!("once {} 1 {} {WRITE}", self.sent, self.succeeded);
+        self.cluster.nodes[&(self.sent % self.nodes + 1)].send(&line);
     }
 
     /// Counts the next response. Returns whether one has come in time.

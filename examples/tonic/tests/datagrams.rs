@@ -170,7 +170,7 @@ async fn a_wiped_node_gets_a_state_of_50_mb() {
             run(&settings, &mut events).await
         });
     }
-    let id = RequestId { client: 1, serial: 1 };
+    let id = RequestId { client: 1, serial: 1, since: Index::ZERO };
     inboxes[0].ask(|answer| Request::write_once(id, "x", |result| drop(answer.send(result)))).await.unwrap();
     for inbox in &inboxes {
         inbox.read().await;

@@ -5,6 +5,7 @@ mod readers;
 mod rounds;
 
 use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use raft_core::ReadError;
@@ -41,6 +42,8 @@ pub(crate) struct SharedGroup {
     pub(super) machine: AnyMachine,
     pub(super) readers: Readers,
     pub(super) rounds: Rounds,
+    /// The last term in which the node has caught up before it issued a request id.
+    pub(super) confirmed_term: AtomicU64,
     /// Receives the calls to the leader, if the service has asked for them.
     pub(super) calls: Mutex<Option<mpsc::Sender<Call>>>,
 }
@@ -68,6 +71,7 @@ impl SharedGroup {
             machine,
             readers: Readers::default(),
             rounds: Rounds::default(),
+            confirmed_term: AtomicU64::default(),
             calls: Mutex::default(),
         }
     }

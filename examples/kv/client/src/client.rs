@@ -32,8 +32,8 @@ pub struct Ask {
     pub body: Bytes,
     /// The timeout for the server.
     pub timeout: Duration,
-    /// The client's id and the serial number, if the write must be applied only once.
-    pub session: Option<(String, u64)>,
+    /// The client's id, the serial number and an earlier index, if the write must be applied only once.
+    pub session: Option<(String, u64, u64)>,
 }
 
 impl Ask {
@@ -54,9 +54,10 @@ impl Ask {
         Ask { timeout: Duration::from_millis(millis), ..self }
     }
 
-    /// Lets the server recognise a repeated write by the client's id and this number.
-    pub fn session(self, client: impl Into<String>, serial: u64) -> Ask {
-        Ask { session: Some((client.into(), serial)), ..self }
+    /// Lets the server recognise a repeated write by the client's id and this number. The index `since` was
+    /// committed before the first attempt.
+    pub fn session(self, client: impl Into<String>, serial: u64, since: u64) -> Ask {
+        Ask { session: Some((client.into(), serial, since)), ..self }
     }
 
     /// Describes the request for the output.
@@ -66,7 +67,7 @@ impl Ask {
             body => format!(" = {}", String::from_utf8_lossy(body)),
         };
         let session = self.session.as_ref();
-        let session = session.map(|(client, serial)| format!(" (client `{client}`, serial {serial})"));
+        let session = session.map(|(client, serial, _)| format!(" (client `{client}`, serial {serial})"));
         format!("{} {}{body}{}", self.method, self.target, session.unwrap_or_default())
     }
 }
@@ -117,6 +118,8 @@ impl Answer {
             [("x-raft-index", "index"), ("x-raft-term", "term"), ("x-raft-modified", "written at index")];
         let mut parts: Vec<String> = headers
             .iter()
+            // Only a write has a position.
+            .skip(usize::from(self.number("x-raft-term").is_none()))
             .filter_map(|(header, name)| Some(format!("{name} {}", self.number(header)?)))
             .collect();
         let (error, outcome) = (self.error(), self.outcome());
@@ -239,8 +242,9 @@ impl Client {
             .uri(format!("{}://{server}{}", self.scheme, ask.target))
             .header("content-type", "application/json")
             .header("x-raft-timeout-ms", millis.to_string());
-        if let Some((client, serial)) = &ask.session {
-            request = request.header("x-client-id", client).header("x-serial", *serial);
+        if let Some((client, serial, since)) = &ask.session {
+            request =
+                request.header("x-client-id", client).header("x-serial", *serial).header("x-since", *since);
         }
         if let Some(token) = &self.token {
             request = request.header("authorization", token.clone());

@@ -100,9 +100,9 @@ impl Failure {
     /// Reports that a write may have taken effect, or still may.
     pub(crate) fn write_unknown(reason: impl ToString, with_session: bool) -> Failure {
         let advice = if with_session {
-            "retry with the same X-Client-Id and X-Serial, and it is applied only once"
+            "retry with the same X-Client-Id, X-Serial and X-Since, and it is applied only once"
         } else {
-            "read the key before you retry, or use X-Client-Id and X-Serial to make retries safe"
+            "read the key before you retry, or use X-Client-Id, X-Serial and X-Since to make retries safe"
         };
         let error = format!("the outcome is unknown: {}; {advice}", reason.to_string());
         Failure::new(StatusCode::GATEWAY_TIMEOUT, error, Some("unknown"))

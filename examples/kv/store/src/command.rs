@@ -21,6 +21,7 @@ mod tests;
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft_proto::Index;
 
 /// The maximum length of a key, in bytes.
 pub const MAX_KEY: usize = 16 << 10;
@@ -31,7 +32,7 @@ pub const MAX_CLIENT_ID: usize = 64;
 
 /// The latest version of commands that this program knows: see
 /// [`StateMachine::COMMAND_VERSION`](raft_host::StateMachine::COMMAND_VERSION).
-pub const KNOWN: u32 = import::SINCE;
+pub const KNOWN: u32 = Stamp::SINCE;
 
 /// The version of the encoding. A node that knows only an earlier one stops at every command.
 const VERSION: u8 = 1;
@@ -59,6 +60,8 @@ const IMPORT_LOCK_SAFE: u8 = 11;
 const CLAIM: u8 = 12;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
+/// Tag flag: a stamp follows the session.
+const WITH_STAMP: u8 = 0x40;
 
 /// A client's id: 1 to [`MAX_CLIENT_ID`] bytes that the client chooses. It must be unique.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,6 +100,23 @@ pub struct Session {
     /// The serial number of the request, higher than all that the client used before. A client has one
     /// request in flight at a time.
     pub serial: u64,
+    /// Tells a retry from another request with this serial number. Commands before [`Stamp::SINCE`] have
+    /// none.
+    pub stamp: Option<Stamp>,
+}
+
+/// The age and the content of a request, which are the same in each retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Stamp {
+    /// An index that was committed before the request was first sent.
+    pub since: Index,
+    /// A hash of the client's request. The commands of its retries can differ.
+    pub fingerprint: u64,
+}
+
+impl Stamp {
+    /// The version of commands from which a session may have a stamp.
+    pub const SINCE: u32 = 6;
 }
 
 /// A change to the map.
@@ -227,17 +247,23 @@ impl Command {
     pub fn encode(&self) -> Result<Bytes, CommandError> {
         self.validate()?;
         let values: usize = self.operation.values().into_iter().flatten().map(Bytes::len).sum();
-        let mut out = BytesMut::with_capacity(values + self.operation.key().len() + MAX_CLIENT_ID + 32);
+        let mut out = BytesMut::with_capacity(values + self.operation.key().len() + MAX_CLIENT_ID + 48);
         out.put_u8(VERSION);
         let tag = match self.operation {
             Operation::Put { .. } => PUT,
             Operation::Delete { .. } => DELETE,
             Operation::CompareAndSet { .. } => COMPARE_AND_SET,
         };
-        out.put_u8(if self.session.is_some() { tag | WITH_SESSION } else { tag });
-        if let Some(session) = &self.session {
-            put_bytes(&mut out, session.client.as_bytes());
-            out.put_u64_le(session.serial);
+        if let Some(Session { client, serial, stamp }) = &self.session {
+            out.put_u8(tag | WITH_SESSION | stamp.map_or(0, |_| WITH_STAMP));
+            put_bytes(&mut out, client.as_bytes());
+            out.put_u64_le(*serial);
+            if let Some(stamp) = stamp {
+                out.put_u64_le(stamp.since.get());
+                out.put_u64_le(stamp.fingerprint);
+            }
+        } else {
+            out.put_u8(tag);
         }
         put_bytes(&mut out, self.operation.key());
         match &self.operation {
@@ -262,9 +288,10 @@ impl Command {
             return Err(CommandError::UnknownVersion(version));
         }
         let tag = get_u8(from)?;
-        let session = if tag & WITH_SESSION == 0 { None } else { Some(get_session(from)?) };
+        let flags = if tag & WITH_SESSION == 0 { 0 } else { tag & (WITH_SESSION | WITH_STAMP) };
+        let session = (flags != 0).then(|| get_session(from, flags & WITH_STAMP != 0)).transpose()?;
         let key = |from: &mut Bytes| get_bytes(from, MAX_KEY, CommandError::KeyTooLong);
-        let operation = match tag & !WITH_SESSION {
+        let operation = match tag & !flags {
             PUT => Operation::Put { key: key(from)?, value: get_value(from)? },
             DELETE => Operation::Delete { key: key(from)? },
             COMPARE_AND_SET => Operation::CompareAndSet {
@@ -327,9 +354,12 @@ fn get_option(from: &mut Bytes) -> Result<Option<Bytes>, CommandError> {
     }
 }
 
-fn get_session(from: &mut Bytes) -> Result<Session, CommandError> {
+fn get_session(from: &mut Bytes, has_stamp: bool) -> Result<Session, CommandError> {
     let client = get_bytes(from, MAX_CLIENT_ID, CommandError::ClientIdLength)?;
     let client = ClientId::new(client)?;
-    let serial = from.try_get_u64_le().map_err(|_| CommandError::Truncated)?;
-    Ok(Session { client, serial })
+    let mut number = || from.try_get_u64_le().map_err(|_| CommandError::Truncated);
+    let serial = number()?;
+    let stamp =
+        if has_stamp { Some(Stamp { since: number()?.into(), fingerprint: number()? }) } else { None };
+    Ok(Session { client, serial, stamp })
 }

@@ -26,6 +26,10 @@ pub enum Outcome {
     /// The session has already used a later serial. Nothing changed, and the original outcome is no longer
     /// known.
     StaleSerial,
+    /// Another request has used this serial. Nothing changed.
+    ReusedSerial,
+    /// The request may have been applied before its session was forgotten. Nothing changed now.
+    Forgotten,
     /// The command couldn't be decoded. Nothing changed.
     Malformed,
     /// This index or a later one was already applied, which is a mistake of the caller. Nothing changed.

@@ -54,7 +54,8 @@ fn reads_and_writes_with_a_serial_are_retried_if_the_leader_hangs() {
     let read = std::thread::spawn(move || {
         request(addr, "GET", "/kv/k?consistency=lease", &[("x-raft-timeout-ms", "50000")], b"").unwrap()
     });
-    let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-raft-timeout-ms", "50000")];
+    let headers =
+        [("x-client-id", "me"), ("x-serial", "1"), ("x-since", "0"), ("x-raft-timeout-ms", "50000")];
     let started = Instant::now();
     assert_eq!(request(addr, "PUT", "/kv/once?expect-absent", &headers, b"v").unwrap().status, 204);
     let read = read.join().unwrap();

@@ -183,6 +183,7 @@ fn an_invalid_request_is_rejected_with_the_reason() {
         ("DELETE", "/kv/k?expect-absent", &[], 400, "can't be deleted"),
         ("PUT", "/kv/k", &[("x-client-id", "me")], 400, "together"),
         ("PUT", "/kv/k", &[("x-serial", "1")], 400, "together"),
+        ("PUT", "/kv/k", &[("x-client-id", "me"), ("x-serial", "1")], 400, "needs x-since"),
         ("PUT", "/kv/k", &[("x-client-id", "me"), ("x-serial", "one")], 400, "must be a number"),
         ("PUT", "/kv/k", &[("x-client-id", "me"), ("x-serial", "-1")], 400, "must be a number"),
         ("PUT", "/kv/k", &[("x-client-id", "me"), ("x-serial", "1"), ("x-serial", "2")], 400, "occurs twice"),
@@ -207,7 +208,7 @@ fn an_invalid_request_is_rejected_with_the_reason() {
         assert!(error.contains(reason), "{method} {target}: {error}");
     }
     let client = "c".repeat(65);
-    let headers = [("x-client-id", client.as_str()), ("x-serial", "1")];
+    let headers = [("x-client-id", client.as_str()), ("x-serial", "1"), ("x-since", "0")];
     assert_eq!(request(node.http, "PUT", "/kv/k", &headers, b"v").unwrap().status, 400);
     // None of the requests had an effect.
     assert_eq!(node.get("/kv/k").unwrap().status, 404);
@@ -241,7 +242,7 @@ fn a_body_that_is_too_large_or_incomplete_is_rejected() {
 fn a_retry_with_the_same_serial_is_applied_once() {
     let cluster = Cluster::start(1, &[]);
     let put = |serial: &str, target: &str, value: &str| {
-        let headers = [("x-client-id", "me"), ("x-serial", serial)];
+        let headers = [("x-client-id", "me"), ("x-serial", serial), ("x-since", "0")];
         request(cluster.nodes[0].http, "PUT", target, &headers, value.as_bytes()).unwrap()
     };
     assert_eq!(put("7", "/kv/k?expect-absent", "mine").status, 204);
@@ -257,6 +258,32 @@ fn a_retry_with_the_same_serial_is_applied_once() {
     let outdated = put("7", "/kv/k?expect-absent", "mine");
     assert_eq!((outdated.status, outdated.json()["outcome"].as_str()), (409, Some("unknown")));
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().status, 404);
+}
+
+#[test]
+fn another_request_with_a_used_serial_is_refused() {
+    let cluster = Cluster::steady(3, &[]);
+    let since = |node: usize| cluster.nodes[node].get("/kv/lock").unwrap().headers["x-raft-index"].clone();
+    let send = |node: usize, since: &str, method, target, value: &str| {
+        let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-since", since)];
+        request(cluster.nodes[node].http, method, target, &headers, value.as_bytes()).unwrap().status
+    };
+    let (first, take) = (since(0), "/kv/lock?expect-absent");
+    assert_eq!(send(0, &first, "PUT", take, "mine"), 204);
+    assert_eq!(cluster.nodes[0].put("/kv/lock", "theirs").unwrap().status, 204);
+    for (method, target, value) in [
+        ("PUT", take, "other"),
+        ("PUT", "/kv/lock", "mine"),
+        ("PUT", "/kv/lock?expect=", "mine"),
+        ("PUT", "/kv/key?expect-absent", "mine"),
+        ("DELETE", "/kv/lock", ""),
+    ] {
+        assert_eq!(send(1, &first, method, target, value), 422, "{method} {target} {value}");
+    }
+    // The script runs again.
+    assert_eq!(send(1, &since(1), "PUT", take, "mine"), 422);
+    assert_eq!(send(2, &first, "PUT", "/kv/%6cock?expect-absent", "mine"), 204);
+    assert_eq!(cluster.nodes[2].get("/kv/lock").unwrap().text(), "theirs");
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     let [leader, behind, _] = cluster.roles();
     cluster.nodes[behind].kill();
     let once = |node: &Node| {
-        let headers = [("x-client-id", "me"), ("x-serial", "1")];
+        let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-since", "0")];
         request(node.http, "PUT", "/kv/once?expect-absent", &headers, b"v").unwrap().status
     };
     assert_eq!(once(&cluster.nodes[leader]), 204);

@@ -140,3 +140,19 @@ fn the_benchmark_runs() {
     let report = steps::run(tempfile::tempdir().unwrap().path(), 200, 2);
     assert!(report.contains("| recover |"), "{report}");
 }
+
+#[test]
+fn the_files_of_an_imported_database_are_private() {
+    let (directory, addr) = (tempfile::tempdir().unwrap(), &addresses::free(1)[0].1);
+    create(&directory.path().join("shop.db"), "CREATE TABLE cards(number)");
+    let run = |arguments: &str| Terminal::open(command(directory.path(), "umask 022", arguments));
+    fs::create_dir(directory.path().join("data")).unwrap();
+    run("import 1 data shop.db").read();
+    let node = run(&format!("start 1 data 1={addr}"));
+    node.read();
+    node.ask("execute INSERT INTO cards VALUES ('4111')");
+    for file in ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm"] {
+        let metadata = directory.path().join("data").join(file).metadata().unwrap();
+        assert_eq!(std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077, 0, "{file}");
+    }
+}

@@ -58,7 +58,7 @@ fn a_write_that_exhausts_the_memory_or_the_stack_never_enters_the_log() {
     };
     let single = Single::new();
     let node = single.start(250);
-    node.ask(&format!("once 1 1 CREATE TABLE v0(a); {}", views(0..8, "a + a")));
+    node.ask(&format!("once 1 1 0 CREATE TABLE v0(a); {}", views(0..8, "a + a")));
     let wide = format!("max(a{})", ", a".repeat(999));
     let deep: String = (0..200).map(|at| format!(", c{} AS (c{at}{})", at + 1, "+1".repeat(500))).collect();
     let large = ", zeroblob(a * 3000000) || 'x'".repeat(30);
@@ -75,7 +75,7 @@ fn a_write_that_exhausts_the_memory_or_the_stack_never_enters_the_log() {
     }
     drop(node);
     let node = single.start(250);
-    node.ask(&format!("once 1 2 INSERT INTO v0 SELECT 1{}", " + 0".repeat(900)));
+    node.ask(&format!("once 1 2 0 INSERT INTO v0 SELECT 1{}", " + 0".repeat(900)));
     assert_eq!(node.ask("execute SELECT a FROM v8"), "[[256]]");
 }
 
@@ -83,13 +83,13 @@ fn a_write_that_exhausts_the_memory_or_the_stack_never_enters_the_log() {
 fn a_retry_gets_its_result_although_it_would_fail_a_trial_now() {
     let single = Single::new();
     let node = single.start(250);
-    node.ask("once 1 1 CREATE TABLE t AS SELECT 0 AS a");
+    node.ask("once 1 1 0 CREATE TABLE t AS SELECT 0 AS a");
     let sql = format!("UPDATE t SET a = min(15000000{}) RETURNING a", ", zeroblob(a) || 'x'".repeat(30));
     for _ in 0..2 {
-        assert_eq!(node.ask(&format!("once 1 2 {sql}")), "client 1: [[15000000]]");
+        assert_eq!(node.ask(&format!("once 1 2 0 {sql}")), "client 1: [[15000000]]");
     }
     for _ in 0..2 {
-        assert_refused(&node, &format!("once 1 3 {sql}"), "out of memory");
+        assert_refused(&node, &format!("once 1 3 0 {sql}"), "out of memory");
     }
 }
 
@@ -99,7 +99,7 @@ fn slow_steps_block_no_node_across_a_restart() {
     let node = single.start(250);
     // Each `count(*)` is one step, but reads more pages than SQLite caches.
     node.ask(
-        "once 1 1 CREATE TABLE t AS WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 2000) \
+        "once 1 1 0 CREATE TABLE t AS WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 2000) \
          SELECT zeroblob(3000) AS a FROM n; CREATE TABLE u(a); \
          CREATE TRIGGER r INSERT ON u BEGIN SELECT count(*) FROM t; END",
     );
@@ -131,7 +131,7 @@ fn writes_of_any_size_are_refused_before_the_disk_is_full() {
     let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("start 1 disk/data {member}"));
     let node = Terminal::open(terminal::command(directory.path(), &setup, &arguments));
     assert_eq!(node.read(), "node 1 is running");
-    node.ask("once 1 1 CREATE TABLE t(a)");
+    node.ask("once 1 1 0 CREATE TABLE t(a)");
     let insert = |mib: u32| {
         format!(
             "execute WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 256 * {mib}) \

@@ -115,12 +115,14 @@ pub(crate) async fn fill_sessions(http: &Client, server: SocketAddr) -> Result<(
     for first in 0..FILLERS {
         let http = http.for_crowds(TIMEOUT);
         fillers.spawn(async move {
+            let mut since = 0;
             for client in (first..SESSIONS).step_by(FILLERS) {
-                let ask = Ask::put("filler", "value").session(format!("filler-{client:09}"), 1);
+                let ask = Ask::put("filler", "value").session(format!("filler-{client:09}"), 1, since);
                 let answer = http.send(server, &ask).await.map_err(Exit::failed)?;
                 if answer.status != 204 {
                     return Err(Exit::failed(format!("{} -> {}", ask.describe(), answer.describe())));
                 }
+                since = answer.number("x-raft-index").unwrap_or(since);
             }
             Ok(())
         });
@@ -234,7 +236,12 @@ impl Worker {
     async fn use_http(&self) -> Result<(), Failure> {
         let ask = match self.round % 25 {
             0 => Ask::get("/metrics"),
-            _ => Ask::put(&self.key(0), "value").session(self.key(self.round), 1),
+            _ => {
+                let read =
+                    self.client.send(self.http, &Ask::get("/kv/filler")).await.map_err(Failure::broken)?;
+                let since = read.number("x-raft-index").ok_or_else(|| Failure::Refused(read.describe()))?;
+                Ask::put(&self.key(0), "value").session(self.key(self.round), 1, since)
+            }
         };
         let answer = self.client.send(self.http, &ask).await.map_err(Failure::broken)?;
         if answer.status < 300 { Ok(()) } else { Err(Failure::Refused(answer.describe())) }

@@ -110,7 +110,7 @@ async fn receive(stream: TcpStream, inputs: Inputs) -> io::Result<()> {
 /// Reads the serial number of an increment, and responds with the count.
 async fn answer(mut stream: TcpStream, inputs: Inputs) -> io::Result<()> {
     let (id, (done, result)) =
-        (RequestId { client: 1, serial: stream.read_u64().await? }, oneshot::channel());
+        (RequestId { client: 1, serial: stream.read_u64().await?, since: Index::ZERO }, oneshot::channel());
     let _ = inputs.send(Input::Request(Request::write_once(id, "+1", |count| drop(done.send(count)))));
     stream.write_u64(result.await.map_err(io::Error::other)?.map_err(io::Error::other)?).await
 }

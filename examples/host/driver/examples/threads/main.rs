@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use raft_driver::driver::Status;
 use raft_driver::node::{Input, Request};
-use raft_driver::{NodeSettings, OnDisk, ReadMode, RequestId, logging};
+use raft_driver::{NodeSettings, OnDisk, ReadMode, logging};
 
 use node::{Event, Failure, Network};
 
@@ -104,11 +104,15 @@ impl Cluster {
         retry(|| Ok(find("leader").zip(find("follower")).ok_or("there is no leader")?))
     }
 
-    /// Adds one to the counter, through any node. The serial number makes each retry safe.
+    /// Adds one to the counter, through any node. The request id makes each retry safe.
     fn increment(&self, id: u64, serial: u64) -> Result<u64, Failure> {
+        let identify = |answer: Sender<_>| {
+            Event::Input(Input::Request(Request::request_id(1, serial, move |it| _ = answer.send(it))))
+        };
+        let request = retry(|| Ok(self.ask(id, identify)??))?;
         let write = |answer: Sender<_>| {
             let done = move |count| drop(answer.send(count));
-            Event::Input(Input::Request(Request::write_once(RequestId { client: 1, serial }, "+1", done)))
+            Event::Input(Input::Request(Request::write_once(request, "+1", done)))
         };
         retry(|| Ok(self.ask(id, write)??))
     }

@@ -30,8 +30,8 @@ const OUTPUT_BYTES: usize = 32 << 20;
 /// The key of the [`Extent`]'s record. It fits into a signed column.
 const WINDOW_KEY: u32 = i32::MAX as u32;
 
-pub(crate) const FORGOTTEN: &str = "the write may have been applied, because the group has forgotten clients \
-                                    that wrote since it was first sent: raise `remembered_clients`";
+const FORGOTTEN: &str = "the write may have been applied, because the group has forgotten clients \
+                         that wrote since it was first sent: raise `remembered_clients`";
 
 /// The extent of the table.
 #[derive(Clone, Copy, Debug)]
@@ -262,10 +262,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::machine::{RequestId, Stamp};
+    use crate::machine::{Stamp, WriteKey};
 
     fn id(client: u64, serial: u64) -> Envelope {
-        Envelope { id: RequestId { client, serial }, stamp: None }
+        Envelope { id: WriteKey { client, serial }, stamp: None }
     }
 
     fn stamped(client: u64, since: u64, clients: u32) -> Envelope {

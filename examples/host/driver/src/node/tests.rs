@@ -191,7 +191,9 @@ type Reply<T> = Box<dyn FnOnce(T) + Send>;
 fn requests_outlast_their_leader_and_take_effect_once() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
-    let once = |done: Reply<_>| Request::write_once(RequestId { client: 7, serial: 1 }, "a", done);
+    let once = |done: Reply<_>| {
+        Request::write_once(RequestId { client: 7, serial: 1, since: raft_proto::Index::ZERO }, "a", done)
+    };
     // The write commits, but its node doesn't learn that from this leader.
     world.loses = Box::new(move |it| (it.from(), it.to()) == (id(leader), id(follower)));
     let written = world.begin(follower, once);

@@ -1,7 +1,5 @@
 //! The caller's choices about the attempts of a write.
 
-use raft_proto::Index;
-
 use crate::machine::RequestId;
 
 /// The options of [`Request::write_with`](crate::node::Request::write_with).
@@ -9,7 +7,6 @@ use crate::machine::RequestId;
 #[must_use]
 pub struct WritePolicy {
     pub(super) id: Option<RequestId>,
-    pub(super) since: Option<Index>,
     pub(super) clients: Option<u32>,
     pub(super) idempotent: bool,
     pub(super) is_urgent: bool,
@@ -27,13 +24,6 @@ impl WritePolicy {
     /// Applies the command at most once: see [`Request::write_once`](crate::node::Request::write_once).
     pub fn id(self, id: RequestId) -> WritePolicy {
         WritePolicy { id: Some(id), ..self }
-    }
-
-    /// Extends the guarantee of the [`id`](WritePolicy::id) to all requests, however late. Take an index that
-    /// any node has applied before the first request, and pass it with each. A request is
-    /// [`Expired`](crate::WriteError::Expired) if the group may have forgotten an earlier one.
-    pub fn since(self, index: Index) -> WritePolicy {
-        WritePolicy { since: Some(index), ..self }
     }
 
     /// Sets the number of clients whose last write with an id the group remembers. The highest number that it

@@ -16,7 +16,7 @@ use crate::machine::Envelope;
 use crate::oneshot::{self, Canceled, Receiver, Sender};
 use crate::request::write::{Applied, Write, WriteError};
 
-/// Returns a command as its client knows it. Only the node knows the stamp of each attempt.
+/// Returns a command without its stamp, which has a setting of the node that has sent it.
 pub(super) fn unstamped(command: &Bytes) -> Bytes {
     Envelope::open(command).map_or_else(
         || command.clone(),

@@ -15,7 +15,7 @@ use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
 use crate::driver::WriteError;
-use crate::machine::{Envelope, RequestId};
+use crate::machine::{Envelope, Stamp, WriteKey};
 use crate::node::{Input, WritePolicy};
 
 /// The number of clients that use `write_once`.
@@ -28,11 +28,9 @@ const REFUSALS: usize = 1_000;
 #[derive(Default)]
 struct Client {
     /// The id of its latest write, unless it needs a new identity.
-    last: Option<RequestId>,
+    last: Option<WriteKey>,
     /// Its latest command with its id, until that is acknowledged or has expired.
     unfinished: Option<Bytes>,
-    /// The index that it passes with each request for that command.
-    since: Option<Index>,
 }
 
 /// Makes requests, and remembers those that are repeated or take several steps.
@@ -93,8 +91,7 @@ impl<'a> Requests<'a> {
             let Some(command) = self.command(at, variant)? else { return Ok(()) };
             self.identify(at, client, &command);
         }
-        let Client { unfinished, since, .. } = &self.clients[at.group][client];
-        let mut policy = since.map_or(WritePolicy::new(), |since| WritePolicy::new().since(since));
+        let (Client { unfinished, .. }, mut policy) = (&self.clients[at.group][client], WritePolicy::new());
         // Half of the runs have tiny tables, with settings that differ between the nodes.
         if self.cluster.settings.seed.is_multiple_of(2) {
             policy = policy.remembered_clients(1 + at.id.get() as u32 % 2);
@@ -106,14 +103,13 @@ impl<'a> Requests<'a> {
     fn identify(&mut self, at: Place, client: usize, command: &Bytes) {
         let client = &mut self.clients[at.group][client];
         let id = match (client.last, self.rng.u8(..8)) {
-            (None, _) | (_, 0..3) => RequestId { client: self.rng.u64(..), serial: 1 },
+            (None, _) | (_, 0..3) => WriteKey { client: self.rng.u64(..), serial: 1 },
             (Some(id), 3) => id,
-            (Some(id), _) => RequestId { serial: id.serial + 1, ..id },
+            (Some(id), _) => WriteKey { serial: id.serial + 1, ..id },
         };
-        let stamping = self.cluster.replica(at).filter(|it| it.machine.facts.has_stamps() && self.rng.bool());
-        let since = stamping.map(|replica| replica.machine.applier.applied());
-        *client =
-            Client { last: Some(id), unfinished: Some(Envelope { id, stamp: None }.wrap(command)), since };
+        let since = self.cluster.replica(at).map_or(Index::ZERO, |replica| replica.machine.applier.applied());
+        let stamp = Some(Stamp { since, clients: 0 });
+        *client = Client { last: Some(id), unfinished: Some(Envelope { id, stamp }.wrap(command)) };
     }
 
     /// Lets a client continue with its next `write_once`, although the last one may still take effect.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use raft_driver::RequestId;
 use raft_driver::node::WritePolicy;
-use raft_proto::Index;
 use tokio::time::Instant;
 
 /// How a read is confirmed.
@@ -86,13 +85,6 @@ impl WriteOptions {
     /// Applies the command at most once: see [`Host::write_once`](crate::Host::write_once).
     pub fn id(self, id: RequestId) -> WriteOptions {
         WriteOptions { policy: self.policy.id(id), ..self }
-    }
-
-    /// Extends the guarantee of the [`id`](WriteOptions::id) to all calls, however late. Take
-    /// [`Host::applied_index`](crate::Host::applied_index) on any node before the first call, and pass the
-    /// same index to each. A call is `Expired` if the group may have forgotten an earlier one.
-    pub fn since(self, index: Index) -> WriteOptions {
-        WriteOptions { policy: self.policy.since(index), ..self }
     }
 
     /// Also retries after an unknown outcome. Set this only if a second copy of the command does no harm,

@@ -11,7 +11,7 @@ use raft_proto::Entry;
 use super::*;
 
 const SECOND: GroupId = GroupId(7);
-const REQUEST: RequestId = RequestId { client: 5, serial: 1 };
+const REQUEST: RequestId = RequestId { client: 5, serial: 1, since: raft_host::Index::ZERO };
 
 fn new_cluster(site: &Site, number: usize) -> NewCluster<'static> {
     NewCluster::new(id(number), site.data_dir(number))
@@ -47,7 +47,12 @@ async fn check<M: Kind>(site: &Site, counts: [u64; 2]) {
     let hosts = start::<M>(site).await;
     for (host, count) in hosts.iter().zip(counts) {
         assert_eq!(host.write_once(REQUEST, "+1").await.unwrap(), 1);
-        assert_eq!(host.write_once(RequestId { client: 6, serial: 1 }, "+1").await.unwrap(), count + 1);
+        assert_eq!(
+            host.write_once(RequestId { client: 6, serial: 1, since: raft_host::Index::ZERO }, "+1")
+                .await
+                .unwrap(),
+            count + 1
+        );
     }
     let other = site.start::<M>(2).await;
     until("the new voter", async || hosts[0].add_voter(id(2), site.addr(2)).await.is_ok()).await;

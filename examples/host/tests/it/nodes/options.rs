@@ -11,10 +11,9 @@ const FAIL_FAST: u64 = 1 << 2;
 const ALLOW_INCOMPLETE: u64 = 1 << 3;
 // Only for writes.
 const ID: u64 = 1 << 3;
-const SINCE: u64 = 1 << 4;
-const IDEMPOTENT: u64 = 1 << 5;
-const LEADERLESS_TIMEOUT: u64 = 1 << 6;
-const NUMBER: u64 = 1 << 7;
+const IDEMPOTENT: u64 = 1 << 4;
+const LEADERLESS_TIMEOUT: u64 = 1 << 5;
+const NUMBER: u64 = 1 << 6;
 
 const BRIEFLY: Duration = Duration::from_millis(1);
 
@@ -29,10 +28,7 @@ fn write_options(set: u64, node: &Host<InMemory>, time: Duration) -> WriteOption
         options = options.deadline(tokio::time::Instant::now() + time);
     }
     if has(ID) {
-        options = options.id(RequestId { client: set, serial: 1 });
-    }
-    if has(SINCE) {
-        options = options.since(node.applied_index());
+        options = options.id(RequestId { client: set, serial: 1, since: node.applied_index() });
     }
     if has(LEADERLESS_TIMEOUT) {
         options = options.leaderless_timeout(Duration::MAX);
@@ -135,7 +131,11 @@ async fn a_deposed_leader_without_forwarding_never_overwrites_its_successor() {
 async fn the_longest_timeout_sets_no_limit() {
     let site = Site::new(2).await.with(|it| it.timeout = Duration::MAX);
     let nodes = site.run::<InMemory>().await;
-    assert_eq!(soon(nodes[1].write_once(RequestId { client: 1, serial: 1 }, "+1")).await, Ok(1));
+    assert_eq!(
+        soon(nodes[1].write_once(RequestId { client: 1, serial: 1, since: raft_host::Index::ZERO }, "+1"))
+            .await,
+        Ok(1)
+    );
     assert_eq!(soon(nodes[1].read(Linearizable, InMemory::count)).await, Ok(1));
     let _third = site.start::<InMemory>(3).await;
     soon(nodes[1].add_voter(id(3), site.addr(3))).await.unwrap();

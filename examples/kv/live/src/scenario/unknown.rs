@@ -29,7 +29,7 @@ pub(super) async fn both_down(play: &Play) -> Result<(), Failure> {
     let (leader, followers) = start_all(&mut stage).await?;
     let [first, second] = followers[..] else { return Err(Failure::trouble("two followers are needed")) };
     let start = stage.logs.mark();
-    let before = place(&stage.ask(leader, Ask::put("color", "blue").session("scenario", 1)).await?)?;
+    let before = place(&stage.ask(leader, Ask::put("color", "blue").session("scenario", 1, 0)).await?)?;
     stage
         .until("all nodes to apply it", |logs| WritePath::find(logs, &start, leader, &followers, before))
         .await?;
@@ -38,7 +38,7 @@ pub(super) async fn both_down(play: &Play) -> Result<(), Failure> {
     let mark = stage.logs.mark();
     stage.kill(&followers);
     let write =
-        write_without_quorum(&mut stage, leader, Ask::put("color", "red").session("scenario", 2), "blue")
+        write_without_quorum(&mut stage, leader, Ask::put("color", "red").session("scenario", 2, 0), "blue")
             .await?;
     stage.report.explain(
         "§5.4",
@@ -65,7 +65,7 @@ async fn write_without_quorum(
     ask: Ask,
     before: &str,
 ) -> Result<UncertainWrite, Failure> {
-    let serial = ask.session.as_ref().map_or(0, |(_, serial)| *serial);
+    let serial = ask.session.as_ref().map_or(0, |(_, serial, _)| *serial);
     stage.refresh()?;
     let mark = stage.logs.mark();
     let write = stage.ask(leader, ask.within(500)).await?;
@@ -197,7 +197,7 @@ async fn retried_once(stage: &mut Stage, write: UncertainWrite) -> Result<(), Fa
     let UncertainWrite { leader, index, .. } = write;
     stage.report.step("The client doesn't know that and retries the write with the same serial.");
     let mark = stage.logs.mark();
-    let retry = stage.ask(leader, Ask::put("color", "red").session("scenario", 2)).await?;
+    let retry = stage.ask(leader, Ask::put("color", "red").session("scenario", 2, 0)).await?;
     let (_, again) = place(&retry)?;
     let answered = |event: &Event| event.msg == "write answered" && event.has("index", again);
     stage.until_event(&format!("the leader to apply entry {again}"), leader, &mark, answered).await?;
@@ -210,7 +210,7 @@ async fn retried_once(stage: &mut Stage, write: UncertainWrite) -> Result<(), Fa
     stage.report.ok(format_args!(
         "the retry is entry {again} and changes nothing: the key was last written at index {index}"
     ));
-    let (_, third) = place(&stage.ask(leader, Ask::put("color", "red").session("scenario", 3)).await?)?;
+    let (_, third) = place(&stage.ask(leader, Ask::put("color", "red").session("scenario", 3, 0)).await?)?;
     written_at(stage, leader, "red", third).await?;
     stage.report.ok(format_args!(
         "the same request with a new serial is a new write: the key was last written at index {third}"
@@ -227,7 +227,7 @@ async fn overwritten(stage: &mut Stage, leader: u64, first: u64, second: u64) ->
     stage.report.step("The other case. Again no follower is running when the client writes.");
     stage.kill(&[first]);
     let UncertainWrite { term, index, .. } =
-        write_without_quorum(stage, leader, Ask::put("color", "violet").session("scenario", 4), "red")
+        write_without_quorum(stage, leader, Ask::put("color", "violet").session("scenario", 4, 0), "red")
             .await?;
 
     stage.report.step(format_args!(
@@ -274,9 +274,9 @@ async fn overwritten(stage: &mut Stage, leader: u64, first: u64, second: u64) ->
     );
 
     stage.report.step("The client retries the write with the same serial.");
-    let (_, retried) = place(&stage.ask(next, Ask::put("color", "violet").session("scenario", 4)).await?)?;
+    let (_, retried) = place(&stage.ask(next, Ask::put("color", "violet").session("scenario", 4, 0)).await?)?;
     written_at(stage, next, "violet", retried).await?;
-    place(&stage.ask(next, Ask::put("color", "violet").session("scenario", 4)).await?)?;
+    place(&stage.ask(next, Ask::put("color", "violet").session("scenario", 4, 0)).await?)?;
     written_at(stage, next, "violet", retried).await?;
     stage.report.ok(format_args!(
         "this time the retry applies the write, at index {retried}; another retry changes nothing"

@@ -242,7 +242,7 @@ impl LoadClient {
         let mut ask = request(key, operation, lease).within(TIMEOUT);
         // Half of the requests have a client id and a serial number, so they can be retried safely.
         let attempts = if self.random.bool() {
-            ask = ask.session(self.name.clone(), self.serial);
+            ask = ask.session(self.name.clone(), self.serial, 0);
             2
         } else {
             1

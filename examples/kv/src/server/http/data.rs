@@ -4,7 +4,7 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_host::{Applied, Consistency, WriteOptions, Written};
-use raft_kv::command::Operation;
+use raft_kv::command::{Operation, Session, Stamp};
 use raft_kv::machine::{Answer, Outcome};
 use slog::debug;
 
@@ -31,12 +31,16 @@ pub(super) async fn write(
     debug!(settings.log, "write received"; "write" => number, "op" => name(&change),
         "key" => text::printable(key(&change)), "bytes" => body.len(),
         "serial" => head.session.as_ref().map(|session| session.serial));
+    let session = head.session.clone().map(|session| {
+        let stamp = session.stamp.filter(|_| api.service.node.command_version() >= Stamp::SINCE);
+        Session { stamp: stamp.map(|stamp| Stamp { fingerprint: change.fingerprint(), ..stamp }), ..session }
+    });
     let served = match change {
         Change::Plain(operation) => {
-            let command = request::encode(head, operation)?;
+            let command = request::encode(session, operation)?;
             commit(api, head, number, command).await.map(|(_, response)| response)
         }
-        Change::Tagged(change) => commit_tagged(api, head, number, &change).await,
+        Change::Tagged(change) => commit_tagged(api, head, session, number, &change).await,
     };
     let mut result = served.map_err(|error| Failure::of_unserved_write(error, head.session.is_some()));
     if let Ok(response) = &mut result {
@@ -66,6 +70,7 @@ async fn commit(api: &Api, head: &Head, number: u64, command: Bytes) -> Result<(
 async fn commit_tagged(
     api: &Api,
     head: &Head,
+    session: Option<Session>,
     number: u64,
     change: &TaggedChange,
 ) -> Result<Response, Error> {
@@ -73,7 +78,7 @@ async fn commit_tagged(
     let mut current =
         api.service.local(|machine| machine.get(&change.key).map(|found| found.value.clone())).await?;
     loop {
-        let command = match request::encode(head, change.operation(current)) {
+        let command = match request::encode(session.clone(), change.operation(current)) {
             Ok(command) => command,
             Err(failure) => return Ok(failure.into_response()),
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use bytes::Bytes;
 use raft_host::Consistency;
-use raft_kv::command::{ClientId, Command, CommandError, MAX_CLIENT_ID, Operation, Session};
+use raft_kv::command::{ClientId, Command, CommandError, MAX_CLIENT_ID, Operation, Session, Stamp};
 use tokio::time::Instant;
 
 use crate::server::peers::{Outgoing, TIMEOUT};
@@ -15,9 +15,11 @@ use crate::web::failure::Failure;
 use crate::web::text;
 use conditions::{Change, Conditions, TaggedChange};
 
-/// The client's id and the serial number of the request. A retry with the same values is applied once.
+/// The client's id, the serial number of the request, and an index from before its first attempt. A retry
+/// with the same values is applied once.
 const CLIENT_ID: &str = "x-client-id";
 const SERIAL: &str = "x-serial";
+const SINCE: &str = "x-since";
 
 /// The longest timeout that a client can ask for.
 const MAX_TIMEOUT_MS: u64 = 60_000;
@@ -27,6 +29,7 @@ const MAX_TIMEOUT_MS: u64 = 60_000;
 pub(super) struct Head {
     pub(super) method: Method,
     pub(super) uri: Uri,
+    /// The session without its fingerprint, which needs the body.
     pub(super) session: Option<Session>,
     pub(super) content_type: Option<HeaderValue>,
     /// The client's token.
@@ -104,15 +107,21 @@ fn number(headers: &HeaderMap, name: &str) -> Result<Option<u64>, Failure> {
 }
 
 fn session(headers: &HeaderMap) -> Result<Option<Session>, Failure> {
-    match (single(headers, CLIENT_ID)?, number(headers, SERIAL)?) {
-        (None, None) => Ok(None),
-        (Some(client), Some(serial)) => {
+    match (single(headers, CLIENT_ID)?, number(headers, SERIAL)?, number(headers, SINCE)?) {
+        (None, None, None) => Ok(None),
+        (Some(client), Some(serial), since) => {
             let client = ClientId::new(Bytes::copy_from_slice(client.as_bytes())).map_err(|_| {
                 Failure::bad_request(format!("{CLIENT_ID} must have from 1 to {MAX_CLIENT_ID} bytes"))
             })?;
-            Ok(Some(Session { client, serial }))
+            let since = since.ok_or_else(|| {
+                Failure::bad_request(format!(
+                    "{SERIAL} needs {SINCE}: before the first attempt, take it from the header x-raft-index of \
+                     any read or write"
+                ))
+            })?;
+            Ok(Some(Session { client, serial, stamp: Some(Stamp { since: since.into(), fingerprint: 0 }) }))
         }
-        _ => Err(Failure::bad_request(format!("{CLIENT_ID} and {SERIAL} must be used together"))),
+        _ => Err(Failure::bad_request(format!("{CLIENT_ID}, {SERIAL} and {SINCE} must be used together"))),
     }
 }
 
@@ -196,8 +205,8 @@ pub(super) fn operation(uri: &Uri, key: Bytes, new: Option<Bytes>) -> Result<Cha
 ///
 /// # Errors
 /// Returns an error if the command exceeds a size limit.
-pub(super) fn encode(head: &Head, operation: Operation) -> Result<Bytes, Failure> {
-    Command { session: head.session.clone(), operation }.encode().map_err(|error| match error {
+pub(super) fn encode(session: Option<Session>, operation: Operation) -> Result<Bytes, Failure> {
+    Command { session, operation }.encode().map_err(|error| match error {
         CommandError::KeyTooLong(_) => Failure::key_too_long(error),
         CommandError::ValueTooLong(_) => Failure::value_too_long(error),
         _ => Failure::bad_request(error),

@@ -55,6 +55,20 @@ pub(super) fn of_write(applied: &Applied<Outcome>) -> Response {
             Some("unknown"),
         )
         .into_response(),
+        Outcome::ReusedSerial => Failure::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "nothing was done: another request of this client has used this X-Serial. Use a higher one, or a new \
+             X-Client-Id. A retry must repeat the request and its X-Since",
+            Some("none"),
+        )
+        .into_response(),
+        Outcome::Forgotten => Failure::new(
+            StatusCode::CONFLICT,
+            "the outcome is unknown: the cluster has forgotten clients that wrote after this X-Since, so an earlier \
+             attempt may have been applied. For a new write, use this response's X-Raft-Index",
+            Some("unknown"),
+        )
+        .into_response(),
         Outcome::Malformed | Outcome::AlreadyApplied => Failure::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "the state machine refused the command; this is a bug in the server",
@@ -86,7 +100,7 @@ pub(super) fn of_read(machine: &Machine, key: &[u8]) -> Response {
         }
         None => Failure::not_found("there is no such key").into_response(),
     };
-    response.headers_mut().insert(APPLIED, number(machine.applied().get()));
+    response.headers_mut().extend([APPLIED, INDEX].map(|name| (name, number(machine.applied().get()))));
     response
 }
 
@@ -146,6 +160,7 @@ impl Page {
         let headers = [
             (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
             (APPLIED, number(self.applied)),
+            (INDEX, number(self.applied)),
         ];
         (headers, Bytes::from_owner(body)).into_response()
     }

@@ -17,8 +17,15 @@ fn operations() -> impl Strategy<Value = Operation> {
 }
 
 fn commands() -> impl Strategy<Value = Command> {
-    let session = (prop::collection::vec(any::<u8>(), 1..=MAX_CLIENT_ID), any::<u64>())
-        .prop_map(|(client, serial)| Session { client: ClientId::new(client).unwrap(), serial });
+    let stamp =
+        any::<(u64, u64)>().prop_map(|(since, fingerprint)| Stamp { since: since.into(), fingerprint });
+    let session =
+        (prop::collection::vec(any::<u8>(), 1..=MAX_CLIENT_ID), any::<u64>(), prop::option::of(stamp))
+            .prop_map(|(client, serial, stamp)| Session {
+                client: ClientId::new(client).unwrap(),
+                serial,
+                stamp,
+            });
     (prop::option::of(session), operations()).prop_map(|(session, operation)| Command { session, operation })
 }
 

@@ -1,14 +1,14 @@
 //! The latest request of each client, to recognise retries (thesis §6.3).
 //!
 //! The sessions are limited in number and in size. The least recently used one, by log index, is removed
-//! first, so that all nodes remove the same ones. If a client was forgotten, a retry from it is applied
-//! again.
+//! first, so that all nodes remove the same ones. A request is refused if its [`Stamp`] is older than a
+//! removed session, which may have been its own.
 
 use std::collections::BTreeMap;
 
 use raft_proto::Index;
 
-use crate::command::{ClientId, Session};
+use crate::command::{ClientId, Session, Stamp};
 use crate::outcome::Outcome;
 
 /// The maximum number of remembered sessions.
@@ -20,6 +20,7 @@ pub const MAX_SESSION_BYTES: usize = 64 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Last {
     pub(super) serial: u64,
+    pub(super) stamp: Option<Stamp>,
     pub(super) outcome: Outcome,
     /// The index of the session's last command, including retries.
     pub(super) used: Index,
@@ -31,6 +32,9 @@ pub(super) struct Sessions {
     by_client: BTreeMap<ClientId, Last>,
     by_use: BTreeMap<Index, ClientId>,
     bytes: usize,
+    /// No removed session was used after this index. `None` until a request with a stamp is recorded, because
+    /// the snapshots before that don't have it.
+    pub(super) horizon: Option<Index>,
 }
 
 impl Sessions {
@@ -43,24 +47,43 @@ impl Sessions {
         self.by_client.iter()
     }
 
-    /// Returns the outcome of a retry or outdated request, or `None` if the request is new.
+    fn horizon(&self) -> Index {
+        let oldest = || self.by_use.keys().next().copied().filter(|_| self.len() >= MAX_SESSIONS);
+        self.horizon.or_else(oldest).unwrap_or_default()
+    }
+
+    /// Returns the outcome of a request that must not be applied, or `None` if the request is new.
     pub(super) fn previous_outcome(&mut self, session: &Session, index: Index) -> Option<Outcome> {
-        let last = self.by_client.get_mut(&session.client)?;
+        let is_old = session.stamp.is_some_and(|stamp| stamp.since < self.horizon());
+        let Some(last) = self.by_client.get_mut(&session.client) else {
+            return is_old.then_some(Outcome::Forgotten);
+        };
+        let stamps = session.stamp.zip(last.stamp);
         if session.serial > last.serial {
-            return None;
+            // The session has every request of this client after the stamp that it has accepted.
+            let is_covered = stamps.is_some_and(|(new, last)| new.since >= last.since);
+            return (is_old && !is_covered).then_some(Outcome::Forgotten);
         }
+        let outcome = match stamps {
+            _ if session.serial < last.serial => Outcome::StaleSerial,
+            Some((new, last)) if new != last => Outcome::ReusedSerial,
+            _ => last.outcome.clone(),
+        };
         if let Some(client) = self.by_use.remove(&last.used) {
             self.by_use.insert(index, client);
         }
         last.used = index;
-        Some(if session.serial == last.serial { last.outcome.clone() } else { Outcome::StaleSerial })
+        Some(outcome)
     }
 
     /// Records a request and its outcome. Removes the oldest sessions if the limits are exceeded.
     pub(super) fn record(&mut self, session: Session, index: Index, outcome: Outcome) {
-        self.insert(session.client.detached(), Last { serial: session.serial, outcome, used: index });
+        let Session { client, serial, stamp } = session;
+        self.horizon = stamp.map(|_| self.horizon()).or(self.horizon);
+        self.insert(client.detached(), Last { serial, stamp, outcome, used: index });
         while self.by_client.len() > MAX_SESSIONS || self.bytes > MAX_SESSION_BYTES {
-            let Some((_, oldest)) = self.by_use.pop_first() else { break };
+            let Some((used, oldest)) = self.by_use.pop_first() else { break };
+            self.horizon = self.horizon.map(|horizon| horizon.max(used));
             if let Some(forgotten) = self.by_client.remove(&oldest) {
                 self.bytes = self.bytes.saturating_sub(cost(&forgotten.outcome));
             }

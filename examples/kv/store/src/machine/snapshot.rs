@@ -51,6 +51,13 @@
 //!     u64 count, three u64 for each call
 //! ```
 //!
+//! Only commands of version 6 lead to the following records. A stream with them has version 7.
+//!
+//! ```text
+//! 'H' u64 index                                  no forgotten session was used later; before the sessions
+//! 'T' u64 since, u64 fingerprint, then as 's'    a session with a stamp
+//! ```
+//!
 //! Versions 1 and 2 can also have addresses of nodes: 'p' u64 id, address.
 //!
 //! Numbers are little-endian. Byte strings start with their length as a `u32`. The file that contains the
@@ -87,6 +94,8 @@ pub struct Frozen {
     applied: Index,
     pub(super) map: Store,
     sessions: Sessions,
+    /// The horizon of the sessions. Without one, their stamps aren't written.
+    horizon: Option<Index>,
     revision: i64,
     compacted: i64,
     /// The id and the duration of each lease.
@@ -110,6 +119,7 @@ impl Machine {
         self.claims.sweep(&self.store);
         let (revisions, imports) = (&self.revisions, &self.imports);
         Frozen {
+            horizon: self.sessions.horizon,
             compacted: revisions.compacted,
             clock: [revisions.deadlines.ticks, revisions.deadlines.now],
             deadlines: revisions.deadlines.iter().collect(),
@@ -147,6 +157,7 @@ impl Machine {
             applied: self.applied,
             map: self.store.clone(),
             sessions: self.sessions.clone(),
+            horizon: None,
             revision: revisions.current,
             compacted: if revisions.started() { revisions.compacted } else { 0 },
             leases: revisions.leases.iter().map(|(id, lease)| (*id, lease.ttl)).collect(),
@@ -188,10 +199,12 @@ impl Machine {
         let (revisions, staged) = (&mut self.revisions, self.imports.staged.as_mut().ok_or("import"));
         match record {
             Parsed::Session(client, last) => {
-                if last.used > self.applied || !self.sessions.restore(client, last) {
+                let lacks_horizon = last.stamp.is_some() && self.sessions.horizon.is_none();
+                if last.used > self.applied || lacks_horizon || !self.sessions.restore(client, last) {
                     return Err("session");
                 }
             }
+            Parsed::Horizon(index) => self.sessions.horizon = Some(index),
             Parsed::Key(key, record) => {
                 let attached = revisions.attach(&key, &record);
                 if !attached || record.versioned.modified > self.applied || !self.store.push(key, record) {
@@ -268,12 +281,23 @@ impl Frozen {
             || self.imports.staged.is_some()
             || self.imports.finished.is_some();
         let earlier = if has_deadlines { WITH_DEADLINES } else { earlier };
-        let is_latest =
+        let has_claims =
             self.imports.skipped.keys > 0 || self.claims.epoch > 0 || !self.claims.keys.is_empty();
-        to.write_all(&[if is_latest { WITH_CLAIMS } else { earlier }])?;
+        let earlier = if has_claims { WITH_CLAIMS } else { earlier };
+        to.write_all(&[if self.horizon.is_some() { WITH_STAMPS } else { earlier }])?;
         write_u64(to, self.applied.get())?;
+        if let Some(horizon) = self.horizon {
+            to.write_all(&[HORIZON])?;
+            write_u64(to, horizon.get())?;
+        }
         for (client, last) in self.sessions.iter() {
-            to.write_all(&[SESSION])?;
+            if let Some(stamp) = self.horizon.and(last.stamp) {
+                to.write_all(&[STAMPED_SESSION])?;
+                write_u64(to, stamp.since.get())?;
+                write_u64(to, stamp.fingerprint)?;
+            } else {
+                to.write_all(&[SESSION])?;
+            }
             write_bytes(to, client.as_bytes())?;
             write_u64(to, last.serial)?;
             write_u64(to, last.used.get())?;

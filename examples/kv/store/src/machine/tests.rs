@@ -25,8 +25,66 @@ fn swap(key: &str, expected: Option<&str>, new: Option<&str>) -> Operation {
 }
 
 fn in_session(client: &str, serial: u64, operation: Operation) -> Bytes {
-    let session = Session { client: ClientId::new(bytes(client)).unwrap(), serial };
+    let session = Session { client: ClientId::new(bytes(client)).unwrap(), serial, stamp: None };
     Command { session: Some(session), operation }.encode().unwrap()
+}
+
+/// Applies a request whose fingerprint is its value.
+fn stamped(machine: &mut Machine, client: &str, serial: u64, since: u64, value: u64) -> Outcome {
+    let stamp = Some(crate::command::Stamp { since: since.into(), fingerprint: value });
+    let session = Some(Session { client: ClientId::new(bytes(client)).unwrap(), serial, stamp });
+    let command = Command { session, operation: put(client, &value.to_string()) };
+    machine.apply(machine.applied().next(), &command.encode().unwrap())
+}
+
+#[test]
+fn only_the_same_request_is_a_retry() {
+    let mut machine = Machine::new();
+    machine.apply(Index::new(1), &in_session("earlier", 1, put("earlier", "1")));
+    assert_eq!(stamped(&mut machine, "earlier", 1, 0, 2), Outcome::Done);
+    assert_eq!(machine.get(b"earlier").unwrap().value, "1");
+    assert_eq!(stamped(&mut machine, "me", 5, 1, 1), Outcome::Done);
+    for mut machine in [restored(&mut machine), machine] {
+        let outcomes =
+            [(1, 2), (2, 1), (1, 1)].map(|(since, value)| stamped(&mut machine, "me", 5, since, value));
+        assert_eq!(outcomes, [Outcome::ReusedSerial, Outcome::ReusedSerial, Outcome::Done]);
+        assert_eq!(machine.get(b"me").unwrap().modified, Index::new(3));
+    }
+}
+
+#[test]
+fn a_request_that_may_be_forgotten_is_not_applied_again() {
+    for has_stamps in [false, true] {
+        let mut machine = Machine::new();
+        machine.apply(Index::new(1), &in_session("idle", 2, put("idle", "1")));
+        for other in 0..MAX_SESSIONS as u64 {
+            let (index, client) = (machine.applied().next(), other.to_string());
+            if has_stamps {
+                assert_eq!(stamped(&mut machine, &client, 1, index.get() - 1, 1), Outcome::Done);
+                // A client that stays active needs no new index.
+                assert_eq!(stamped(&mut machine, "active", other, 0, 1), Outcome::Done);
+            } else {
+                machine.apply(index, &in_session(&client, 1, put(&client, "1")));
+            }
+        }
+        for mut machine in [restored(&mut machine), machine] {
+            assert_eq!(stamped(&mut machine, "idle", 2, 0, 1), Outcome::Forgotten);
+            // The client begins a new run, and a retry of the former one arrives late.
+            let now = machine.applied().get();
+            assert_eq!(stamped(&mut machine, "idle", 1, now, 7), Outcome::Done);
+            assert_eq!(stamped(&mut machine, "idle", 2, 0, 1), Outcome::Forgotten);
+            assert_eq!(machine.get(b"idle").unwrap().value, "7");
+        }
+    }
+}
+
+#[test]
+fn a_backup_has_no_stamps_so_that_earlier_programs_can_read_it() {
+    let (mut machine, mut backup) = (Machine::new(), Vec::new());
+    stamped(&mut machine, "me", 1, 0, 1);
+    machine.backup()(&mut backup).unwrap();
+    assert_eq!((snapshot(&mut machine)[8], backup[8]), (7, 3));
+    assert_eq!(Machine::restore(&backup[..]).unwrap().len(), 1);
 }
 
 fn snapshot(machine: &mut Machine) -> Vec<u8> {
@@ -124,7 +182,12 @@ fn restored_sessions_must_be_in_order_and_within_their_limits() {
     for (outcome, most) in [(Outcome::Done, MAX_SESSIONS), (large, 9)] {
         let mut sessions = Sessions::default();
         let mut restore = |client: usize, used: usize| {
-            let last = sessions::Last { serial: 1, outcome: outcome.clone(), used: Index::new(used as u64) };
+            let last = sessions::Last {
+                serial: 1,
+                stamp: None,
+                outcome: outcome.clone(),
+                used: Index::new(used as u64),
+            };
             sessions.restore(ClientId::new(format!("{client:05}")).unwrap(), last)
         };
         assert_eq!([restore(1, 1), restore(0, 2), restore(1, 2), restore(2, 1)], [true, false, false, false]);

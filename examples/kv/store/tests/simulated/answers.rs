@@ -33,7 +33,7 @@ fn command(rng: &mut Rng) -> Bytes {
         }),
         _ => {
             let client = ClientId::new(rng.u8(..20).to_string()).unwrap();
-            let session = Some(Session { client, serial: rng.u64(1..4) });
+            let session = Some(Session { client, serial: rng.u64(1..4), stamp: None });
             return Command { session, operation: Operation::Put { key, value } }.encode().unwrap();
         }
     })

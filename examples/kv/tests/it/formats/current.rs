@@ -103,11 +103,13 @@ async fn marker_files_keep_their_meaning() {
 #[tokio::test]
 async fn data_directories_of_each_format_can_be_opened() {
     for kept in kept() {
-        let (_dir, settings) = copy_of(&kept);
+        let (_dir, mut settings) = copy_of(&kept);
+        // At another address, the node would count as a copy, and ignore the address of its learner.
+        settings.advertise = Some("127.87.0.1:7101".to_owned());
         let node = settings.start(Machine::new()).await.unwrap();
 
         // The second write of the client is recognised, so the value isn't compared again.
-        let session = Session { client: ClientId::new("alice").unwrap(), serial: 2 };
+        let session = Session { client: ClientId::new("alice").unwrap(), serial: 2, stamp: None };
         let (expected, new) = (Some("100".into()), Some("120".into()));
         let operation = Operation::CompareAndSet { key: "account".into(), expected, new };
         let again = Command { session: Some(session), operation }.encode().unwrap();

@@ -69,7 +69,7 @@ fn a_read_can_depend_on_the_tag_of_the_value() {
 fn a_retry_of_a_conditional_write_gets_the_first_outcome() {
     let cluster = Cluster::steady(3, &[]);
     let put = |number: usize, serial: &str, tag: &str, value: &str| {
-        let headers = [("x-client-id", "me"), ("x-serial", serial), ("if-match", tag)];
+        let headers = [("x-client-id", "me"), ("x-serial", serial), ("x-since", "0"), ("if-match", tag)];
         send(&cluster.nodes[number], "PUT", "/kv/k", &headers, value)
     };
     let first = cluster.nodes[0].put("/kv/k", "first").unwrap().headers["etag"].clone();

@@ -44,8 +44,7 @@ impl<M: Machine> Writing<M> {
         }
         let may_check = !self.attempts.is_checked() && cx.checks < CHECKS_PER_TURN;
         cx.checks += usize::from(may_check);
-        let command =
-            self.attempts.begin(group.machine.shared::<M>(), || group.driver.applied(), may_check, now)?;
+        let command = self.attempts.begin(group.machine.shared::<M>(), may_check, now)?;
         let claim = Claim::default();
         let pending = Pending::begin(|answer| {
             let write = Write { number: cx.current.number, command, answer };

@@ -6,7 +6,7 @@ use super::*;
 fn a_write_returns_its_index_and_keeps_its_options() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
-    let once = WritePolicy::new().id(RequestId { client: 1, serial: 1 });
+    let once = WritePolicy::new().id(RequestId { client: 1, serial: 1, since: raft_proto::Index::ZERO });
     let applied = world.ask(follower, |done| Request::write_with("a", once, done)).unwrap();
     assert_eq!((applied.index.get(), applied.output), (world.nodes[&leader].status(FIRST).unwrap().last, 1));
     let refused = world.ask(follower, |done| Request::write_with("a", once, done).without_forwarding());

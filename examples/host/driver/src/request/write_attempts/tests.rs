@@ -2,9 +2,10 @@
 
 use raft_proto::Term;
 
+use raft_proto::Index;
+
 use super::*;
 use crate::fixtures::id;
-use crate::machine::RequestId;
 use crate::request::answer::Answer;
 
 const TIME: Duration = Duration::from_secs(1);
@@ -14,15 +15,13 @@ fn write(policy: WritePolicy) -> WriteAttempts {
     WriteAttempts::new(Bytes::new(), policy)
 }
 
-fn once(serial: u64, is_stamped: bool) -> WriteAttempts {
-    let stamp = is_stamped.then_some(Stamp { since: Index::ZERO, clients: 1 });
-    WriteAttempts { stamp, ..write(WritePolicy::new().id(RequestId { client: 1, serial })) }
+fn once() -> WriteAttempts {
+    write(WritePolicy::new().id(RequestId { client: 1, serial: 1, since: Index::ZERO }))
 }
 
 #[test]
 fn a_write_that_could_take_effect_twice_is_not_repeated() {
-    let writes = [write(WritePolicy::new()), once(1, false), once(2, false), once(1, true)];
-    assert_eq!(writes.map(|mut write| write.on_failed(LOST)), [false, false, true, true]);
+    assert_eq!([write(WritePolicy::new()), once()].map(|mut write| write.on_failed(LOST)), [false, true]);
 }
 
 #[test]
@@ -35,9 +34,9 @@ fn a_refusal_does_not_hide_an_unknown_outcome() {
 }
 
 #[test]
-fn an_expired_write_begins_again_only_without_doubt() {
-    let (mut write, expired) = (once(1, true), WriteError::Expired(FORGOTTEN));
-    assert!(write.on_failed(expired.clone()) && write.on_failed(LOST) && !write.on_failed(expired.clone()));
+fn an_expired_write_ends_as_such_after_an_unknown_outcome() {
+    let (mut write, expired) = (once(), WriteError::Expired("forgotten"));
+    assert!(write.on_failed(LOST) && !write.on_failed(expired.clone()));
     assert_eq!(write.give_up(), expired);
 }
 

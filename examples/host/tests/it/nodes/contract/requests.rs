@@ -104,7 +104,7 @@ impl Request {
     }
 
     pub(super) fn once(self, client: u64) -> Request {
-        Request { id: Some(RequestId { client, serial: 1 }), ..self }
+        Request { id: Some(RequestId { client, serial: 1, since: raft_host::Index::ZERO }), ..self }
     }
 
     pub(super) fn single_attempt(self) -> Request {

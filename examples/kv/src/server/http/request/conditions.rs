@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_kv::command::Operation;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::web::failure::Failure;
 use crate::web::text;
@@ -57,6 +57,15 @@ impl Tags {
             rest = next;
         }
         (!tags.is_empty()).then_some(Tags::List(tags))
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Tags::Any => "*".to_owned(),
+            Tags::List(tags) => {
+                tags.iter().flat_map(|(weak, tag)| [if *weak { "W/" } else { "" }, tag]).collect()
+            }
+        }
     }
 
     /// Returns whether one of the tags is that of the current value. Weak tags match only in a weak
@@ -182,6 +191,31 @@ pub(in crate::server::http) enum Unchanged {
     NoSuchKey,
     /// The value changed after the node looked it up, and the conditions hold for the new one, too.
     Overtaken,
+}
+
+impl Change {
+    /// Returns a hash of the request, without the current value. Nodes of all versions must agree on it.
+    pub(in crate::server::http) fn fingerprint(&self) -> u64 {
+        let (key, new, expected, conditions) = match self {
+            Change::Plain(Operation::Put { key, value }) => (key, Some(value), None, None),
+            Change::Plain(Operation::Delete { key }) => (key, None, None, None),
+            Change::Plain(Operation::CompareAndSet { key, expected, new }) => {
+                (key, new.as_ref(), Some(expected), None)
+            }
+            Change::Tagged(it) => (&it.key, it.new.as_ref(), it.expected.as_ref(), Some(&it.conditions)),
+        };
+        let tags =
+            conditions.map(|it| [&it.if_match, &it.if_none_match].map(|tags| tags.as_ref().map(Tags::text)));
+        let tags = tags.iter().flatten().map(|text| text.as_deref().map(str::as_bytes));
+        let fields = [Some(key), new, expected.and_then(Option::as_ref)].map(|field| field.map(|it| &it[..]));
+        let mut hash = Xxh3::new();
+        hash.update(&[expected.is_some().into()]);
+        for field in fields.into_iter().chain(tags) {
+            hash.update(&field.map_or(u64::MAX, |it| it.len() as u64).to_le_bytes());
+            hash.update(field.unwrap_or_default());
+        }
+        hash.digest()
+    }
 }
 
 impl TaggedChange {

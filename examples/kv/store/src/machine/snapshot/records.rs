@@ -9,7 +9,7 @@ use raft_proto::Index;
 
 use crate::command::import::Begin;
 use crate::command::settings::Setting;
-use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
+use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE, Stamp};
 use crate::machine::claims::Writers;
 use crate::machine::deadlines::Deadline;
 use crate::machine::import::Skipped;
@@ -23,8 +23,11 @@ pub(super) const VERSION: u8 = 3;
 pub(super) const WITH_REVISIONS: u8 = 4;
 pub(super) const WITH_DEADLINES: u8 = 5;
 pub(super) const WITH_CLAIMS: u8 = 6;
+pub(super) const WITH_STAMPS: u8 = 7;
 const FIRST_VERSION: u8 = 1;
 pub(super) const SESSION: u8 = b's';
+pub(super) const STAMPED_SESSION: u8 = b'T';
+pub(super) const HORIZON: u8 = b'H';
 pub(super) const KEY: u8 = b'k';
 const ADDRESS: u8 = b'p';
 pub(super) const REVISIONS: u8 = b'r';
@@ -72,7 +75,7 @@ impl fmt::Display for RestoreError {
             RestoreError::UnknownVersion(v) => {
                 write!(
                     f,
-                    "the snapshot's content has version {v}, but this program supports only {WITH_CLAIMS}"
+                    "the snapshot's content has version {v}, but this program supports only {WITH_STAMPS}"
                 )
             }
             RestoreError::BadRecord(what) => write!(f, "the snapshot contains an invalid record: {what}"),
@@ -99,6 +102,7 @@ impl From<io::Error> for RestoreError {
 /// A decoded record.
 pub(super) enum Parsed {
     Session(ClientId, Last),
+    Horizon(Index),
     Key(Bytes, Record),
     Revisions {
         current: i64,
@@ -147,7 +151,7 @@ pub(super) fn read_start(from: &mut impl Read) -> Result<Index, RestoreError> {
         return Err(RestoreError::NotAMachine);
     }
     match read_u8(from)? {
-        FIRST_VERSION..=WITH_CLAIMS => Ok(Index::new(read_u64(from)?)),
+        FIRST_VERSION..=WITH_STAMPS => Ok(Index::new(read_u64(from)?)),
         other => Err(RestoreError::UnknownVersion(other)),
     }
 }
@@ -155,7 +159,12 @@ pub(super) fn read_start(from: &mut impl Read) -> Result<Index, RestoreError> {
 /// Reads the next record.
 pub(super) fn read_record(from: &mut impl Read) -> Result<Parsed, RestoreError> {
     Ok(match read_u8(from)? {
-        SESSION => read_session(from).map(|(client, last)| Parsed::Session(client, last))?,
+        SESSION => read_session(from, None)?,
+        STAMPED_SESSION => {
+            let stamp = Stamp { since: Index::new(read_u64(from)?), fingerprint: read_u64(from)? };
+            read_session(from, Some(stamp))?
+        }
+        HORIZON => Parsed::Horizon(Index::new(read_u64(from)?)),
         kind @ (KEY | REVISED_KEY) => read_key(from, kind).map(|(key, record)| Parsed::Key(key, record))?,
         REVISIONS => Parsed::Revisions { current: read_i64(from)?, compacted: read_i64(from)? },
         LEASE => Parsed::Lease { id: read_i64(from)?, ttl: read_i64(from)? },
@@ -226,7 +235,11 @@ pub(super) fn write_outcome(to: &mut impl Write, outcome: &Outcome) -> io::Resul
         Outcome::Deleted { existed: true } => DELETED,
         Outcome::Deleted { existed: false } => DELETED_NOTHING,
         // Refused requests aren't recorded.
-        Outcome::StaleSerial | Outcome::Malformed | Outcome::AlreadyApplied => {
+        Outcome::StaleSerial
+        | Outcome::ReusedSerial
+        | Outcome::Forgotten
+        | Outcome::Malformed
+        | Outcome::AlreadyApplied => {
             return Err(io::Error::other("a session can't have this outcome"));
         }
     };
@@ -249,11 +262,11 @@ fn read_outcome(from: &mut impl Read) -> Result<Outcome, RestoreError> {
     })
 }
 
-fn read_session(from: &mut impl Read) -> Result<(ClientId, Last), RestoreError> {
+fn read_session(from: &mut impl Read, stamp: Option<Stamp>) -> Result<Parsed, RestoreError> {
     let client =
         ClientId::new(read_bytes(from, MAX_CLIENT_ID)?).map_err(|_| RestoreError::BadRecord("client id"))?;
     let (serial, used) = (read_u64(from)?, Index::new(read_u64(from)?));
-    Ok((client, Last { serial, used, outcome: read_outcome(from)? }))
+    Ok(Parsed::Session(client, Last { serial, stamp, used, outcome: read_outcome(from)? }))
 }
 
 pub(super) fn write_key(to: &mut impl Write, key: &[u8], record: &Record) -> io::Result<()> {
