@@ -11,17 +11,24 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
-use crate::digest;
 use crate::functions::replace_functions;
 use crate::sql::{self, Outcome};
 use crate::trial::Trials;
 use crate::work::Limits;
+use crate::{digest, foreign_keys};
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
 pub(crate) type Location = Arc<RwLock<PathBuf>>;
 
-/// The SQL of a transaction so far, with each command's limits.
-type Done = Vec<(String, Option<Limits>)>;
+/// The SQL of a transaction so far, with each command's rules.
+type Done = Vec<(String, Rules)>;
+
+/// The rules that depend on the version of a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Rules {
+    limits: Option<Limits>,
+    has_foreign_keys: bool,
+}
 
 /// The files that a repair sets aside.
 pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
@@ -79,7 +86,7 @@ fn writer(path: &Path) -> rusqlite::Result<Connection> {
     replace_functions(&db)?;
     // On macOS, an ordinary sync doesn't flush the drive's cache.
     db.execute_batch("PRAGMA fullfsync = ON")?;
-    // A deferred foreign key would fail the commit of a whole batch, and batches differ between nodes.
+    // Each command decides about foreign keys.
     db.execute_batch(
         "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16000000;
         PRAGMA foreign_keys = OFF; PRAGMA wal_autocheckpoint = 0;
@@ -147,24 +154,36 @@ impl Database {
     /// Runs a command in the open transaction, entirely or not at all. `done` has the transaction's commands.
     pub(crate) fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
         let command = str::from_utf8(command).map_err(io::Error::other)?;
-        match command.strip_prefix(sql::VERSION_2) {
-            Some(sql) => Limits::WRITE.fit(|limits| self.attempt(sql, Some(limits), done)),
-            None => self.attempt(command, None, done),
-        }
+        let (sql, has_foreign_keys) = match command.split_at_checked(2) {
+            Some((sql::VERSION_3, sql)) if foreign_keys::may_defer(sql) => {
+                return Ok(Err(foreign_keys::DEFERRED.to_owned()));
+            }
+            Some((sql::VERSION_3, sql)) => (sql, !io(|| Ok(foreign_keys::has_deferred(&self.db)?))?),
+            Some((sql::VERSION_2, sql)) => (sql, false),
+            _ => return self.attempt(command, Rules { limits: None, has_foreign_keys: false }, done),
+        };
+        Limits::WRITE.fit(|limits| self.attempt(sql, Rules { limits: Some(limits), has_foreign_keys }, done))
     }
 
-    fn attempt(&mut self, sql: &str, limits: Option<Limits>, done: &mut Done) -> io::Result<Outcome> {
+    fn run(&mut self, sql: &str, rules: Rules) -> rusqlite::Result<String> {
+        foreign_keys::enforce(&self.db, rules.has_foreign_keys)?;
+        let rows = sql::run(&mut self.db, sql, rules.limits);
+        // A key that refers to the host's records must not affect their writes.
+        foreign_keys::enforce(&self.db, false).and(rows)
+    }
+
+    fn attempt(&mut self, sql: &str, rules: Rules, done: &mut Done) -> io::Result<Outcome> {
         io(|| {
             self.db.execute_batch("SAVEPOINT command")?;
-            let outcome = sql::outcome(sql::run(&mut self.db, sql, limits))?;
+            let outcome = sql::outcome(self.run(sql, rules))?;
             if outcome.is_ok() {
                 self.db.execute_batch("RELEASE command")?;
-                done.push((sql.to_owned(), limits));
+                done.push((sql.to_owned(), rules));
             } else if self.db.is_autocommit() {
                 // `OR ROLLBACK`, `RAISE(ROLLBACK)` or a limit has undone the earlier commands too.
                 self.db.execute_batch("BEGIN")?;
-                for (earlier, limits) in done {
-                    sql::run(&mut self.db, earlier, *limits)?;
+                for (earlier, rules) in done {
+                    self.run(earlier, *rules)?;
                 }
             } else {
                 self.db.execute_batch("ROLLBACK TO command; RELEASE command")?;
@@ -177,10 +196,12 @@ impl Database {
 impl DurableMachine for Database {
     type Output = Outcome;
     const OUTPUT_CODEC: Option<Codec<Outcome>> = Some(Codec::JSON);
-    const COMMAND_VERSION: u32 = 2;
+    const COMMAND_VERSION: u32 = 3;
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
-        let sql = command.strip_prefix(sql::VERSION_2.as_bytes()).unwrap_or(command);
+        let prefixes = [sql::VERSION_2, sql::VERSION_3];
+        let sql =
+            prefixes.iter().find_map(|prefix| command.strip_prefix(prefix.as_bytes())).unwrap_or(command);
         let is_text = str::from_utf8(sql).is_ok_and(|sql| !sql.contains('\0'));
         if is_text { Ok(()) } else { Err("SQL must be UTF-8 without NUL".to_owned()) }
     }

@@ -10,8 +10,8 @@ use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::database::{Database, FILES};
-use crate::sql;
 use crate::work::Limits;
+use crate::{foreign_keys, sql};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -120,6 +120,9 @@ fn check_rules(source: &Connection) -> Result<()> {
     let objects: Vec<(String, String)> =
         source.prepare(list)?.query([])?.map(|row| row.try_into()).collect()?;
     for (name, create) in objects {
+        if foreign_keys::may_defer(&create) {
+            return Err(format!("{name} breaks a rule of the README: {}", foreign_keys::DEFERRED).into());
+        }
         Limits::QUERY
             .fit(|limits| sql::outcome(sql::run(&mut empty, &create, Some(limits))))?
             .map_err(|error| format!("{name} breaks a rule of the README: {error}"))?;

@@ -11,6 +11,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Batch, Connection, ErrorCode, Result, Row, Statement, StatementStatus};
 use serde_json::json;
 
+use crate::foreign_keys;
 use crate::functions::{charge, refusal};
 use crate::work::{Current, Limits, MAX_ARGUMENTS, MAX_LENGTH, MAX_PATTERN, WORK, Work};
 
@@ -22,6 +23,8 @@ const MAX_ROWS: usize = 1 << 20;
 /// Precedes the SQL in a command of version 2. Commands of version 1 keep their rules and their errors,
 /// because other nodes may have applied them already.
 pub(crate) const VERSION_2: &str = "\0\x02";
+/// Precedes the SQL in a command of version 3, which adds the enforcement of foreign keys.
+pub(crate) const VERSION_3: &str = "\0\x03";
 /// The only limit on the work of a statement of version 1, in steps of SQLite's virtual machine.
 const MAX_STEPS: i32 = if cfg!(test) { 1_000_000 } else { 1_000_000_000 };
 /// The cost of checking the definition of a table or an index, in steps.
@@ -192,6 +195,11 @@ fn rows(db: &Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
             }
             _ => set_limits(db, limits)?,
         }
+        // SQLite would delete the rows first. To rebuild a table, you would lose those that refer to them.
+        let suspends_keys = WORK.with_borrow(|work| work.current.drops) && foreign_keys::are_enforced(db)?;
+        if suspends_keys {
+            foreign_keys::enforce(db, false)?;
+        }
         let columns = statement.column_count();
         each_row(&mut statement, 0, |row| {
             let values = (0..columns).map(|at| match row.get_ref_unwrap(at) {
@@ -207,6 +215,9 @@ fn rows(db: &Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
             }
             Ok(())
         })?;
+        if suspends_keys {
+            foreign_keys::enforce(db, true)?;
+        }
         if let Some((table, limits)) = defines {
             set_limits(db, None)?;
             WORK.with_borrow_mut(|work| work.current.is_internal = true);

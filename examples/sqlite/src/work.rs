@@ -94,6 +94,8 @@ pub(crate) struct Current {
     /// The table whose definition or indexes it changes.
     pub(crate) defines: Option<String>,
     pub(crate) alters: bool,
+    /// Whether it drops a table.
+    pub(crate) drops: bool,
     /// The length of the name of the index or trigger that it creates.
     pub(crate) name_bytes: usize,
     /// Whether the rows of that table must be checked against a new constraint.
@@ -127,6 +129,7 @@ impl Work {
         }
         match *action {
             Recursive => current.is_recursive = true,
+            DropTable { .. } => current.drops = true,
             Pragma { .. } => current.needs_check = current.alters && self.limits.is_some(),
             CreateTable { table_name } | AlterTable { table_name, .. } | CreateIndex { table_name, .. } => {
                 current.alters |= matches!(action, AlterTable { .. });

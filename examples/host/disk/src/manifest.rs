@@ -1,6 +1,6 @@
 //! The facts that a node needs when it can't read its log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_proto::{ConfState, NodeId};
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,12 @@ pub struct Manifest {
     pub is_repaired: bool,
     /// The label of the last restored copy that was set aside.
     pub restored: Option<String>,
+    /// The addresses of the peers in the node's last settings, if they are known.
+    #[serde(default)]
+    pub listed: Option<BTreeSet<String>>,
+    /// The recorded addresses that belong to the original of which this directory is a copy.
+    #[serde(default)]
+    pub foreign: BTreeSet<String>,
 }
 
 /// A node's part in a group.

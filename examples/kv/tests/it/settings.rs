@@ -4,9 +4,9 @@ use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
-use raft_live::launcher::{Process, signal};
+use raft_live::launcher::Process;
 
-use crate::harness::{Cluster, program, wait_for, wait_until};
+use crate::harness::{Cluster, program, signal, wait_for, wait_until};
 
 /// Writes a file in another form.
 type Form = fn(&str) -> Vec<u8>;

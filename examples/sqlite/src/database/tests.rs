@@ -15,7 +15,7 @@ fn batch(database: &mut Database, commands: &[&str]) -> io::Result<Vec<Outcome>>
     database.db.execute_batch("BEGIN").unwrap();
     let mut done = Vec::new();
     let outcomes =
-        commands.iter().map(|sql| database.execute(&[sql::VERSION_2, sql].concat().into(), &mut done));
+        commands.iter().map(|sql| database.execute(&[sql::VERSION_3, sql].concat().into(), &mut done));
     let outcomes = outcomes.collect::<io::Result<_>>()?;
     database.commit().unwrap();
     Ok(outcomes)
@@ -197,7 +197,7 @@ fn a_failed_command_undoes_only_itself_wherever_the_batch_ends() {
         "INSERT OR FAIL INTO t VALUES (3), (1)",
         "UPDATE t SET a = a + 10",
         "INSERT INTO t VALUES (4)",
-        "CREATE TABLE u(a REFERENCES t(a) DEFERRABLE INITIALLY DEFERRED); INSERT INTO u VALUES (9)",
+        "CREATE TABLE u(a REFERENCES t(a)); INSERT INTO u VALUES (9)",
         "CREATE TABLE big(a); WITH n(i) AS (VALUES (1) UNION ALL SELECT i FROM n LIMIT 99)
         INSERT INTO big SELECT zeroblob(9000) FROM n; INSERT INTO t VALUES (5)",
     ];
@@ -205,7 +205,7 @@ fn a_failed_command_undoes_only_itself_wherever_the_batch_ends() {
         let (mut database, _directory) = database("");
         let outcomes = commands.chunks(size).flat_map(|commands| batch(&mut database, commands).unwrap());
         let succeeded: Vec<bool> = outcomes.map(|outcome| outcome.is_ok()).collect();
-        assert_eq!(succeeded, [true, false, true, false, true, false, true, true]);
+        assert_eq!(succeeded, [true, false, true, false, true, false, false, true]);
         assert_eq!(select(&database, "SELECT rowid, a FROM t ORDER BY rowid"), "[[1,11],[2,5]]");
     }
 }
@@ -546,4 +546,51 @@ fn a_commit_reports_the_error_of_its_checkpoint() {
 
     assert!(database.snapshot().is_err());
     assert!(database.sync().unwrap_err().to_string().contains("restart the node"));
+}
+
+const SHOP: &str = "CREATE TABLE users(id INTEGER PRIMARY KEY);
+    CREATE TABLE cards(user REFERENCES users ON DELETE CASCADE);
+    INSERT INTO users VALUES (1), (2); INSERT INTO cards VALUES (1), (2)";
+
+#[test]
+fn foreign_keys_hold_for_each_command_of_a_batch() {
+    let (mut database, _directory) = database(SHOP);
+    let commands = [
+        "DELETE FROM users WHERE id = 1",
+        "INSERT INTO cards VALUES (3)",
+        "INSERT OR ROLLBACK INTO users VALUES (2)",
+    ];
+    let outcomes = batch(&mut database, &commands).unwrap();
+    assert_eq!(outcomes[1], Err("FOREIGN KEY constraint failed".to_owned()));
+    assert_eq!(select(&database, "SELECT * FROM cards"), "[[2]]");
+}
+
+#[test]
+fn a_table_that_others_refer_to_can_be_rebuilt() {
+    let (mut database, _directory) = database(SHOP);
+    let rebuild = "CREATE TABLE new(id INTEGER PRIMARY KEY, name); INSERT INTO new SELECT id, '' FROM users;
+        DROP TABLE users; ALTER TABLE new RENAME TO users; DELETE FROM users WHERE id = 1";
+    execute(&mut database, rebuild).unwrap();
+    assert_eq!(select(&database, "SELECT * FROM cards"), "[[2]]");
+}
+
+#[test]
+fn deferred_keys_are_refused_but_not_their_words() {
+    let key = "REFERENCES t DEFERRABLE INITIALLY /* very */ deferred";
+    assert_refused("deferred", &[&format!("CREATE TABLE u(a {key})"), &format!("ALTER TABLE t ADD b {key}")]);
+    let (mut database, _directory) = database("CREATE TABLE t(deferred PRIMARY KEY, is_deferrable)");
+    execute(&mut database, "CREATE TABLE u(a REFERENCES t DEFERRABLE INITIALLY IMMEDIATE)").unwrap();
+    execute(&mut database, "INSERT INTO t VALUES ('deferrable', 'deferred')").unwrap();
+    assert!(execute(&mut database, "INSERT INTO u VALUES (1)").is_err());
+}
+
+#[test]
+fn commands_of_version_2_keep_their_results_and_their_deferred_keys_stop_no_batch() {
+    let (mut database, _directory) = database(SHOP);
+    let earlier = "DELETE FROM users; CREATE TABLE late(user REFERENCES users DEFERRABLE INITIALLY DEFERRED)";
+    database.execute(&[sql::VERSION_2, earlier].concat().into(), &mut Vec::new()).unwrap().unwrap();
+    assert_eq!(select(&database, "SELECT * FROM cards"), "[[1],[2]]");
+    execute(&mut database, "INSERT INTO late VALUES (3)").unwrap();
+    execute(&mut database, "DROP TABLE late").unwrap();
+    assert!(execute(&mut database, "INSERT INTO cards VALUES (3)").is_err());
 }

@@ -4,5 +4,6 @@ pub(crate) mod bootstrap;
 pub(crate) mod budget;
 pub(crate) mod directory;
 pub(crate) mod log_queue;
+mod origin;
 pub(crate) mod storage;
 pub(crate) mod waiting;

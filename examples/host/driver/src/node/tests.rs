@@ -1,6 +1,7 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
 mod cluster;
+mod copies;
 mod duplicates;
 mod first_start;
 mod late_jobs;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft_etcd::messages::RangeRequest;
 use raft_host::{Host, WriteOptions};
 use raft_kv::command::leases::{LeaseCommand, SINCE};
-use raft_kv::machine::{Answer, View};
+use raft_kv::machine::{Answer, Replica, View};
 use raft_kv_store::ticker::{INTERVAL, Ticker};
 use slog::info;
 use tokio::task::yield_now;

@@ -153,8 +153,11 @@ impl Engine {
                 let members =
                     if self.first_start.is_undecided() { ConfState::default() } else { members.clone() };
                 self.effects
-                    .push_back(Effect::Connect { members: Box::new(members), book: Box::new(book.clone()) });
+                    .push_back(Effect::Connect { members: Box::new(members), book: storage.dialable(book) });
             }
+        }
+        if is_first {
+            storage.on_applied(group.driver.applied());
         }
         if let Some(founders) = group.driver.founders().filter(|_| is_first) {
             knows_more |= self.known.add_founders(founders);
