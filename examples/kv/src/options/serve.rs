@@ -294,7 +294,12 @@ impl ServeOptions {
             return Some(format!("{option} protects only --etcd-addr, so all clients of {http}"));
         }
         let remote = [Some(http), self.etcd_addr].into_iter().flatten().find(|addr| !addr.ip().is_loopback());
-        let proxied = self.plain_http.then(|| format!("all clients of the proxy before {http}"));
+        // A name of another machine for a loopback port is that of a proxy.
+        let advertised = self.advertise_http_addr.as_deref().and_then(host);
+        let mut names =
+            self.allow_host.iter().map(String::as_str).filter(|name| !is_off(name)).chain(advertised);
+        let has_proxy = self.plain_http || names.any(|name| !is_local(name));
+        let proxied = has_proxy.then(|| format!("all clients of the proxy before {http}"));
         remote.map(|addr| format!("all clients of {addr}")).or(proxied)
     }
 
@@ -346,7 +351,7 @@ mod tests {
         let etcd = "--etcd-cert d --etcd-key e --etcd-addr";
         for right in [
             local.to_owned(),
-            format!("{local} --plain-text"),
+            format!("{local} --plain-text --advertise-http-addr localhost:9"),
             format!("{local} {https} --etcd-addr [::1]:3"),
         ] {
             assert_eq!(validate(&right), Ok(()), "{right}");
@@ -355,6 +360,8 @@ mod tests {
             (format!("--http-addr 10.0.0.1:1 {https}"), "all clients of 10.0.0.1:1 could"),
             ("--http-addr [::]:1 --plain-http".to_owned(), "all clients of [::]:1 could"),
             (format!("{local} --plain-http"), "the proxy before 127.0.0.1:1"),
+            (format!("{local} --allow-host kv.example"), "the proxy before 127.0.0.1:1"),
+            (format!("{local} --advertise-http-addr 10.0.0.1:443"), "the proxy before 127.0.0.1:1"),
             (format!("{local} {etcd} 10.0.0.1:3"), "all clients of 10.0.0.1:3 could"),
             (format!("{local} {etcd} 127.0.0.1:3 --etcd-client-ca f"), "--etcd-client-ca protects only"),
             (format!("{local} {https} --etcd-addr [::1]:3 --etcd-require-cert"), "clients of 127.0.0.1:1"),

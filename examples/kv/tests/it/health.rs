@@ -109,6 +109,14 @@ fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
     // The first node of a cluster that has grown lists only itself.
     let itself = node.member();
     node.set_argument("--cluster", itself);
+    bootstrap(node, 0, "raft-kv start");
+    node.start();
+    wait_until("the former peers stop the node", || {
+        assert!(!node.put("/kv/k", "lost").is_ok_and(|response| response.status == 204));
+        !node.is_running()
+    });
+    node.kill();
+    node.wipe();
     node.start();
     expect(node, "get k", 0, "kept");
 }

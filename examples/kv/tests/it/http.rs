@@ -135,7 +135,7 @@ fn the_browser_paths_set_and_get_keys() {
 /// The visitor's browser sends the request, because the page asks it to.
 #[test]
 fn pages_of_other_origins_are_refused() {
-    let cluster = Cluster::start(1, &["--allow-host", "kv.example"]);
+    let cluster = Cluster::start(1, &["--allow-host", "kv.example", "--anonymous"]);
     let node = &cluster.nodes[0];
     let json = ("content-type", "application/json");
     for (method, target, headers) in [

@@ -32,6 +32,7 @@ fn nodes_and_commands_connect_although_lookups_are_slow() {
         node.set_argument("--cluster", &members);
         let name = format!("{}.test", node.http.ip());
         node.set_argument("--allow-host", name);
+        node.add_flag("--anonymous");
         node.run_before("sh", &format!("export LD_PRELOAD={}", library.display()));
     }
     cluster.start_all();

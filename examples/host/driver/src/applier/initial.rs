@@ -14,7 +14,8 @@ use crate::machine::{Bookmark, Machine};
 const REPORT_BYTES: u64 = 64 << 20;
 
 const NOT_IMPORTED: &str = "the state machine has data that the other nodes lack. To replicate it, `import` it \
-    into a new data directory on one node. To join a cluster, move the state machine's files aside";
+    into a new data directory on one node. To join a cluster, move the state machine's files aside. If this \
+    node has written the data, the machine has a bug: it must store each batch and its records together";
 const IN_THE_WAY: &str = "the data directory has the initial state of a new cluster, but the state machine has \
     other data: move the state machine's files aside, and start the node again";
 

@@ -8,7 +8,7 @@ use raft_core::ReadMode;
 use raft_proto::Index;
 use raft_sim::choices::Choices;
 
-use super::clients::Ended;
+use super::clients::{Ended, unstamped};
 use super::cluster::{Cluster, Group};
 use super::operator::Operator;
 use super::outcome::Check;
@@ -136,7 +136,8 @@ impl<'a> Requests<'a> {
                 continue;
             };
             for client in &mut self.clients[at.group] {
-                if client.unfinished.take_if(|unfinished| unfinished == command).is_some() && outcome.is_err()
+                if client.unfinished.take_if(|unfinished| unstamped(unfinished) == command).is_some()
+                    && outcome.is_err()
                 {
                     client.last = None;
                 }

@@ -60,7 +60,7 @@ impl Settings {
             Err(error) if !error.is_damage() => return Err(error),
             opened => opened,
         };
-        settings.has_new_address |= self.has_local_listener() || self.listen.ends_with(":0");
+        settings.await_former_peers.get_or_insert(!self.has_local_listener() && !self.listen.ends_with(":0"));
         let Port { listener, owned } = self.bind().await?;
         settings.advertise = Some(self.advertised(&listener)?);
         let mut start = Start::new(Arc::new(settings));

@@ -12,7 +12,7 @@ fn never_ticks(settings: &mut Settings) {
     // A node that catches up needs ticks to repeat its requests.
     settings.vouch = true;
     // A single voter would count ticks while it waits for former peers.
-    settings.has_new_address = true;
+    settings.await_former_peers = Some(false);
 }
 
 /// Begins a cluster that has applied three writes, and has no identity. Its first node leads.

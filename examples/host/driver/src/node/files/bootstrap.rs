@@ -108,7 +108,11 @@ pub(crate) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
     };
     let greeting = FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick);
     let has_address = settings.advertise.is_some() || settings.members.contains_key(&settings.id);
-    if has_address && !settings.has_new_address { greeting.await_claims(settings.tick) } else { greeting }
+    if settings.await_former_peers.unwrap_or(has_address) {
+        greeting.await_claims(settings.tick)
+    } else {
+        greeting
+    }
 }
 
 /// Lets only one of the listed members begin a cluster from existing data. A greeting can't decide that,
