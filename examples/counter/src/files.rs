@@ -49,17 +49,3 @@ impl Files for PathBuf {
         if cfg!(windows) { Ok(()) } else { File::open(self)?.sync_all() }
     }
 }
-
-#[cfg(all(test, unix))]
-mod tests {
-    use std::os::unix::fs::MetadataExt;
-
-    use super::*;
-
-    #[test]
-    fn a_new_file_is_private() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = Files::open(&directory.path().to_owned(), "log").unwrap();
-        assert_eq!(file.metadata().unwrap().mode() & 0o077, 0);
-    }
-}

@@ -207,3 +207,11 @@ fn files_without_members_and_sessions_still_open() {
         assert_eq!(Node::start(1, directory.path(), &["127.0.0.1:0".to_owned()]).ask("get"), count);
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn a_new_file_is_private() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = raft_example_counter::files::Files::open(&directory.path().to_owned(), "log").unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o077, 0);
+}
