@@ -287,6 +287,16 @@ fn another_request_with_a_used_serial_is_refused() {
 }
 
 #[test]
+fn the_first_write_of_a_cluster_uses_up_its_serial() {
+    let mut cluster = Cluster::new(1, &[]);
+    cluster.start_all();
+    let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-since", "0")];
+    let put = |value: &[u8]| request(cluster.nodes[0].http, "PUT", "/kv/k", &headers, value).ok();
+    crate::harness::wait_until("the write", || put(b"1").is_some_and(|response| response.status == 204));
+    assert_eq!(put(b"2").unwrap().status, 422);
+}
+
+#[test]
 fn a_node_reports_its_status_and_health() {
     let cluster = Cluster::start(1, &[]);
     let node = &cluster.nodes[0];

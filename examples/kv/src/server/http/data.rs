@@ -4,7 +4,7 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_host::{Applied, Consistency, WriteOptions, Written};
-use raft_kv::command::{Operation, Session, Stamp};
+use raft_kv::command::{Operation, Session, Stamp, import};
 use raft_kv::machine::{Answer, Outcome};
 use slog::debug;
 
@@ -31,6 +31,11 @@ pub(super) async fn write(
     debug!(settings.log, "write received"; "write" => number, "op" => name(&change),
         "key" => text::printable(key(&change)), "bytes" => body.len(),
         "serial" => head.session.as_ref().map(|session| session.serial));
+    if head.session.is_some() {
+        // A node that has just started doesn't know its cluster's version, and would leave out the stamp.
+        let known = api.service.await_version(import::SINCE, head.deadline).await;
+        known.map_err(|error| Failure::of_unserved_write(error, true))?;
+    }
     let session = head.session.clone().map(|session| {
         let stamp = session.stamp.filter(|_| api.service.node.command_version() >= Stamp::SINCE);
         Session { stamp: stamp.map(|stamp| Stamp { fingerprint: change.fingerprint(), ..stamp }), ..session }
