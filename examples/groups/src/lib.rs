@@ -4,8 +4,9 @@
 compile_error!("This program needs Linux or macOS: on Windows, run `wsl --install` and build it inside WSL.");
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
@@ -93,9 +94,12 @@ impl Cluster {
         snapshot_every: u64,
         tick_ms: Option<u64>,
     ) -> io::Result<Cluster> {
+        // On an address of its own, which Linux allows, no other cluster takes a port while its node is down.
+        let own = Ipv4Addr::from_bits(0x7f80_0000 | (RandomState::new().hash_one(dir) as u32 >> 10));
+        let host = if TcpListener::bind((own, 0)).is_ok() { own } else { Ipv4Addr::LOCALHOST };
         // All are bound at the same time, so that they differ.
         let listeners: Vec<TcpListener> =
-            (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
+            (0..3).map(|_| TcpListener::bind((host, 0))).collect::<io::Result<_>>()?;
         let mut addrs = BTreeMap::new();
         for (id, listener) in (1..).zip(&listeners) {
             addrs.insert(id, listener.local_addr()?.to_string());
