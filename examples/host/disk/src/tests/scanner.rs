@@ -36,7 +36,7 @@ fn node() -> TempDir {
 }
 
 fn set_aside(root: &Path) -> Result<PathBuf, DiskError> {
-    Marks::of(&root.join("raft")).lock()?.set_aside(&Manifest::default(), &[root.join("db")])
+    crate::internal::Marks::of(&root.join("raft")).lock()?.set_aside(&Manifest::default(), &[root.join("db")])
 }
 
 fn assert_whole(aside: &Path) {
