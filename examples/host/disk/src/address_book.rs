@@ -36,6 +36,10 @@ pub struct AddressBook {
     /// The identity of the cluster, which its first leader has drawn. It never changes.
     #[doc(hidden)]
     pub cluster: Option<Uid>,
+    /// The clusters from whose data this one was recovered or restored.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[doc(hidden)]
+    pub predecessors: BTreeSet<Uid>,
     /// The address at which each node accepts messages from the others, as `HOST:PORT`.
     #[doc(hidden)]
     pub addrs: BTreeMap<u64, String>,
@@ -117,11 +121,14 @@ impl AddressBook {
         AddressBook { cluster: Some(directory), directories, ..AddressBook::default() }
     }
 
-    /// Returns the book of a new cluster with this one's data. It keeps only the facts about the data.
+    /// Returns the book of a new cluster with this one's data. It keeps only the facts about the data, and
+    /// about its origin.
     #[doc(hidden)]
     pub fn refounded(self, id: NodeId, directory: Uid) -> AddressBook {
-        let AddressBook { commands, stamps, held, layout, groups, .. } = self;
+        let AddressBook { cluster, mut predecessors, commands, stamps, held, layout, groups, .. } = self;
+        predecessors.extend(cluster);
         AddressBook {
+            predecessors,
             commands,
             stamps,
             held,

@@ -74,6 +74,7 @@ pub mod snapshot;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -130,6 +131,7 @@ pub mod internal {
     pub use crate::markers::diverged::Quarantine;
     pub use crate::markers::repair::{Marks, SetAside, Unusable};
     pub use crate::scrub::Verifier;
+    pub use crate::witness::{Stamp, Witness};
 
     /// The calls that differ between operating systems.
     pub mod platform {

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::address_book::{AddressBook, Uid, members};
 use crate::group::GroupId;
+use crate::witness::Witness;
 
 /// A node's cluster and groups. It is stored apart from the log, so that it survives damage and repairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,9 @@ pub struct Manifest {
     /// The recorded addresses that belong to the original of which this directory is a copy.
     #[serde(default)]
     pub foreign: BTreeSet<String>,
+    /// The facts that reveal an older copy, of this directory or of a peer's.
+    #[serde(default)]
+    pub witness: Witness,
 }
 
 /// A node's part in a group.

@@ -74,6 +74,12 @@ pub enum Fatal {
         /// The member.
         member: NodeId,
     },
+    /// This node was about to begin a [`NewCluster`](crate::backup::NewCluster), but a member in its settings
+    /// has a cluster or is beginning one. The node has taken no write, and may start again.
+    MemberHasCluster {
+        /// The member.
+        member: NodeId,
+    },
 }
 
 impl Fatal {
@@ -126,6 +132,13 @@ impl fmt::Display for Fatal {
                  node has taken no write: delete its data directory, start it without a bootstrap, and add it if it \
                  isn't a member. If the other cluster is obsolete, stop its nodes and delete the file DIVERGED \
                  instead"
+            ),
+            Fatal::MemberHasCluster { member } => write!(
+                f,
+                "this node would begin a new cluster, but node {member} has a cluster already or is beginning one. \
+                 This node has taken no write. If the other cluster is the right one, join it with an empty \
+                 directory. If it is obsolete, stop its nodes and start this one again. In a drill, list only the \
+                 drill's nodes as members"
             ),
             Fatal::Ack(error) => error.fmt(f),
             Fatal::Other { reason } => f.write_str(reason),

@@ -90,7 +90,7 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
         machine.begin_cluster(raised);
         (keys, revision) = (machine.len(), raised.unwrap_or(before));
     };
-    // The node starts with its old command line, which may list any peers.
+    // The survivor with the highest position needn't have the lowest id.
     let cluster = NewCluster::new(owner.node, to).name(&owner.cluster).check_first_start(false);
     let cluster = cluster.on_progress(|now| _ = say(&format!("copied {} MiB", now.bytes >> 20)));
     cluster.recover_with(&recovery, |_, _| Ok(Machine::new()), adjust).map_err(Exit::failed)?;
@@ -134,7 +134,7 @@ fn next_steps(id: NodeId, old: &Path, new: &Path, keys: usize, revision: i64) ->
 Created {new} with {keys} keys, at revision {revision}. {old} is unchanged.
 
 1. Start node {id} as before, but without --restored-copy, and with --data-dir {new}
-   It is a cluster of its own and serves clients at once.
+   It is a cluster of its own. It exits if another node in its settings still has a cluster.
 2. Start each other node with `raft-kv start` and an empty data directory, and add it:
    raft-kv member add --url URL --id ID --raft-addr HOST:PORT
 3. Don't start any node with its old data directory. Keep {old} until you have checked the data."

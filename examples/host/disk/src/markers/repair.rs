@@ -107,8 +107,11 @@ impl Marks {
     }
 
     /// Notes that the directory begins a new cluster, so that its first start is checked.
-    pub fn declare_unstarted(&self) -> Result<(), DiskError> {
-        self.write(UNSTARTED, &[])
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn declare_unstarted(&self, needs_lowest_id: bool) -> Result<(), DiskError> {
+        self.write(UNSTARTED, if needs_lowest_id { b"" } else { b"any id" })
     }
 
     /// Returns whether the directory begins a new cluster, and its first start must be
@@ -117,12 +120,17 @@ impl Marks {
         self.0.has(UNSTARTED)
     }
 
-    /// Notes that the first start has passed that check.
+    /// Returns whether that check admits only the member with the lowest id.
+    pub fn needs_lowest_id(&self) -> bool {
+        self.0.read(UNSTARTED).is_ok_and(|content| content.is_empty())
+    }
+
+    /// Notes that the first start has passed that check, if there was any.
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the mark can't be removed.
     pub fn started(&self) -> Result<(), DiskError> {
-        self.remove(UNSTARTED)
+        if self.is_unstarted() { self.remove(UNSTARTED) } else { Ok(()) }
     }
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {

@@ -21,6 +21,10 @@ use crate::machine::{Machine, StateMachine};
 /// The cluster has a new identity, so it refuses the nodes of the old one. Its groups continue at their old
 /// indexes, and recognise a repeated `write_once` if the data includes that write.
 ///
+/// At its first start, the node asks the members in its settings, and ends with
+/// [`Fatal::MemberHasCluster`](crate::Fatal::MemberHasCluster) if one of them has a cluster. So stop the old
+/// nodes before, and in a drill list only the drill's nodes.
+///
 /// The calls block, and stream the state. They write only `DATA_DIR.unfinished`, and rename it when it is
 /// complete. After an error or a crash, call them again. A node refuses to start with a new
 /// directory while `DATA_DIR.unfinished` exists, because it would lack the data.
@@ -75,7 +79,8 @@ impl<'a> NewCluster<'a> {
     }
 
     /// Sets whether the first start is refused if `Settings::members` has a lower id. If you restore on
-    /// every node by mistake, only one of them then starts, instead of one cluster each. Default: true.
+    /// every node by mistake, only one of them then starts, even if they can't reach each other.
+    /// Default: true.
     pub fn check_first_start(self, check: bool) -> Self {
         NewCluster { checks_first_start: check, ..self }
     }
@@ -144,9 +149,7 @@ impl<'a> NewCluster<'a> {
 
     fn stage(self) -> Result<Staging<'a>, BackupError> {
         let staging = Staging::create(&self.dir, &self.owner, self.allows_missing_groups, self.counter)?;
-        if self.checks_first_start {
-            staging.marks().declare_unstarted()?;
-        }
+        staging.marks().declare_unstarted(self.checks_first_start)?;
         Ok(staging)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A new cluster normally needs all of its voters, so a member with data prevents it. A lone voter and a node
 //! that vouches for its empty directory don't wait for the others. So they first greet them, and neither
-//! write nor send anything else meanwhile.
+//! write nor send anything else meanwhile. A node that was recovered or restored is such a lone voter, too.
 //!
 //! | a member | a lone voter | a node that vouches |
 //! |---|---|---|
@@ -54,7 +54,8 @@ impl Finding {
         if rejection.says(Code::Undecided, peer) {
             return Some(Finding::Undecided);
         }
-        rejection.says(Code::HasCluster, peer).then_some(Finding::HasCluster)
+        let has_cluster = rejection.says(Code::HasCluster, peer) || rejection.says(Code::Successor, peer);
+        has_cluster.then_some(Finding::HasCluster)
     }
 }
 

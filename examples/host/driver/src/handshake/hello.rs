@@ -60,15 +60,25 @@ pub enum Dispute {
     Duplicate(Box<Identity>),
     /// A peer has found that this node runs beside another process with the same data directory.
     Cloned,
+    /// This peer has seen a later state of this node's data directory.
+    OlderCopy(NodeId),
+    /// This node belongs to a cluster that replaces this node's.
+    Replaced(NodeId),
 }
 
 impl Dispute {
-    /// Returns what a peer's refusal says about the data of the node `own`.
+    /// Returns what the node `own` learns about its data from a connection that it has opened in vain.
     pub fn of_refused(refusal: &Refusal, own: NodeId) -> Option<Dispute> {
-        if refusal.peer_says(Code::Retired, own) {
-            return Some(Dispute::Retired);
+        match *refusal {
+            Refusal::OlderCopy { witness, .. } => Some(Dispute::OlderCopy(witness)),
+            Refusal::ByPeer(Rejection::Coded { code, node, .. }) => match code {
+                Code::Retired if node == own => Some(Dispute::Retired),
+                Code::Cloned if node == own => Some(Dispute::Cloned),
+                Code::Successor => Some(Dispute::Replaced(node)),
+                _ => None,
+            },
+            _ => None,
         }
-        refusal.peer_says(Code::Cloned, own).then_some(Dispute::Cloned)
     }
 }
 
@@ -117,6 +127,7 @@ impl Hello {
                 Some(Dispute::Claimed(from))
             }
             Refusal::RunsTwice(_) | Refusal::Cloned(_) => Some(Dispute::Duplicate(from)),
+            Refusal::OlderCopy { witness, .. } if self.to == own => Some(Dispute::OlderCopy(*witness)),
             _ => None,
         }
     }
@@ -180,6 +191,8 @@ mod tests {
             cluster_uid: Some(Uid(7)),
             founding: false,
             your_directory: None,
+            your_stamp: None,
+            is_starting: false,
             id: node(id),
             directory,
             process,

@@ -6,6 +6,7 @@ use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::Uid;
+use crate::disk::internal::Stamp;
 
 /// The identity that a node sends in the handshake.
 ///
@@ -22,6 +23,12 @@ pub struct Identity {
     /// The data directory that the node's cluster has recorded for the receiver.
     #[serde(default)]
     pub your_directory: Option<Uid>,
+    /// The latest stamp that the node has got from the receiver.
+    #[serde(default)]
+    pub your_stamp: Option<Stamp>,
+    /// Whether the node has had no leader since its start.
+    #[serde(default)]
+    pub is_starting: bool,
     /// The node's id.
     pub id: NodeId,
     /// The node's data directory.

@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use raft_proto::{ConfState, NodeId};
 
 use super::identity::Identity;
+use crate::disk::internal::Witness;
 use crate::disk::{AddressBook, Uid};
 
 /// The facts about the cluster, as far as this node knows.
@@ -32,6 +33,9 @@ pub struct Known {
     pub(crate) is_undecided: bool,
     /// The processes that have a clone of a member's data directory.
     pub(crate) clones: BTreeSet<Uid>,
+    pub(crate) witness: Witness,
+    /// Whether this process has had a leader in the first group. No peer's word stops it from then on.
+    pub(crate) has_had_leader: bool,
 }
 
 impl Known {
@@ -67,6 +71,15 @@ impl Known {
         &self.book
     }
 
+    /// Returns whether a peer has seen a later state of this node's data directory.
+    pub(crate) fn is_older_than(&self, other: &Identity) -> bool {
+        other.your_stamp.is_some_and(|seen| self.witness.lacks(seen))
+    }
+
+    pub(super) fn has_voter(&self, id: NodeId) -> bool {
+        self.voters.contains(&id)
+    }
+
     pub(super) fn has_founder(&self, id: NodeId) -> bool {
         self.founders.contains(&id)
     }
@@ -84,6 +97,8 @@ impl Known {
             founding: self.is_founding(),
             initial_voters: self.initial_voters(),
             your_directory: self.book.directory(other),
+            your_stamp: self.witness.seen(other),
+            is_starting: !self.has_had_leader,
             ..own.clone()
         }
     }

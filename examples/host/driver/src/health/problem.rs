@@ -42,6 +42,8 @@ kinds! {
     DiskStalled = "disk_stalled",
     /// The state machine needs more than three election timeouts to apply what is committed.
     MachineStuck = "machine_stuck",
+    /// The node takes no part in elections, because its cluster was recovered or restored without it.
+    Replaced = "replaced",
     /// Too many voters have lost their data, so the cluster must be recovered.
     MajorityLost = "majority_lost",
     /// A new cluster waits for all of its voters.
@@ -62,6 +64,9 @@ kinds! {
     LeaderDiskFull = "leader_disk_full",
     /// A warning: a file is damaged, and isn't replaced yet.
     Damaged = "damaged",
+    /// A warning, for an hour: the node has served from an older copy of its data directory, so acknowledged
+    /// writes may be lost.
+    OlderCopy = "older_copy",
     /// A warning: the node has reached a limit on repairs, or on the files that it sets aside.
     RepairLimit = "repair_limit",
     /// A warning: the node has recently repaired itself.

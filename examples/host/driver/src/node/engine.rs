@@ -1,5 +1,6 @@
 //! The engine, which owns all parts of a node. The modules below add its methods.
 
+mod copies;
 mod disputes;
 mod group_turn;
 mod inputs;
@@ -31,7 +32,7 @@ use super::state::replies::Replies;
 use super::state::ticks::Ticks;
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known};
+use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known, Successor};
 use crate::machine::Profile;
 use crate::neighbours::Neighbours;
 
@@ -61,6 +62,7 @@ pub struct Engine {
     pub(super) own: Identity,
     pub(super) known: Known,
     first_start: FirstStart,
+    successor: Successor,
     claims: Claims,
     duplicates: Duplicates,
     neighbours: Neighbours,
@@ -71,6 +73,13 @@ pub struct Engine {
     // The state of `poll`. raft-host has connections and threads instead.
     network: Network,
     jobs: Jobs,
+}
+
+impl Engine {
+    /// Tells the carrier of the handshakes that the facts about the cluster have changed.
+    fn update_handshake(&mut self) {
+        self.effects.push_back(Effect::Admit(Box::new(self.known.clone())));
+    }
 }
 
 enum State {

@@ -28,6 +28,8 @@ pub enum StartError {
     /// The files of a [`DurableMachine`](crate::DurableMachine) can't be read, or don't belong to the data
     /// directory.
     Machine(String),
+    /// The data directory is marked for a repair, and the node has no peer to catch up from.
+    NeedsRepair(String),
     /// A thread can't be started.
     Thread(io::Error),
     /// The group was deleted.
@@ -52,6 +54,7 @@ impl fmt::Display for StartError {
             StartError::Core(error) => write!(f, "the node can't start: {error}"),
             StartError::Restore(why) => write!(f, "can't restore the state machine: {why}"),
             StartError::Machine(why) => write!(f, "can't start the state machine: {why}"),
+            StartError::NeedsRepair(why) => write!(f, "this node needs a repair: {why}"),
             StartError::Deleted(id) => write!(f, "group {id} was deleted: use another id for a new group"),
             StartError::Thread(error) => write!(f, "can't start a thread: {error}"),
         }

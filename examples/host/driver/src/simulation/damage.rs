@@ -70,6 +70,18 @@ pub(super) fn has_recovered(cluster: &mut Cluster<'_>, id: NodeId, has_ended: bo
     Ok(!node.is_damaged)
 }
 
+/// Checks that no node warns of an older copy, unless it has lost writes.
+pub(super) fn check_no_false_copy(cluster: &Cluster<'_>) -> Check {
+    let warns = |id: &NodeId| {
+        let node = cluster.node(*id);
+        !node.is_harmed && node.health().is_some_and(|health| health.has(ProblemKind::OlderCopy))
+    };
+    match cluster.settings.ids().find(warns).filter(|_| cluster.settings.has(Remedy::Declaration)) {
+        Some(id) => Err(format!("node {id} takes its own directory for an older copy")),
+        None => Ok(()),
+    }
+}
+
 fn harm(cluster: &mut Cluster<'_>, id: NodeId, harm: Harm, mark: Mark) -> Check {
     let mut rng = cluster.rng.fork();
     let name = cluster.node(id).files.damage(harm, &mut rng).map_err(unusable)?;

@@ -113,6 +113,14 @@ marks! {
     DeclaredCopy,
     /// A node was restored from a copy, which wasn't declared.
     UndeclaredCopy,
+    /// Such a copy has been repaired without a lost write, because a peer had seen a later state.
+    WitnessedCopy,
+    /// The nodes of a lost cluster have returned after its recovery, and have elected no leader.
+    YieldedToRecovery,
+    /// A recovered node hasn't begun its cluster, because a member had one.
+    RefusedRecovery,
+    /// A cluster has kept serving beside a drill on one of its nodes.
+    Drill,
     /// A node has applied another command than the others.
     OtherState,
     /// A running node has replaced a damaged file.

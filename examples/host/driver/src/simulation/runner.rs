@@ -18,7 +18,7 @@ use super::shrinking::{Failed, decode, encode};
 use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
-use super::{healthy, liveness, script, trials};
+use super::{damage, healthy, liveness, script, trials};
 use crate::applier::message_of;
 use crate::disk::internal::simulated::Guard;
 
@@ -119,6 +119,7 @@ impl Runner<'_> {
         }
         liveness::check(&mut requests)?;
         healthy::check(&mut requests)?;
+        damage::check_no_false_copy(&requests.cluster)?;
         if let Some(trial) = trial {
             trials::run(&mut requests, trial)?;
         }

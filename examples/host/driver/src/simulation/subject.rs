@@ -4,7 +4,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -13,6 +13,8 @@ use raft_proto::{Index, LogPosition};
 
 use super::difference::Difference;
 use crate::applier::{AnyMachine, NewMachine};
+use crate::backup::{BackupError, NewCluster, Recovery};
+use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::machine::{Profile, Untyped};
 use crate::node::{Request, WritePolicy};
@@ -55,6 +57,13 @@ pub(super) trait Subject {
     /// Returns the version of a command with or without a request id, or zero if versions aren't simulated.
     fn version_of(&self, command: &Bytes) -> u32;
     fn open_model(&self, directory: &Path) -> io::Result<Box<dyn Model + '_>>;
+    /// Creates a new cluster from a survivor, whose machines are in these directories.
+    fn recover(
+        &self,
+        cluster: NewCluster<'_>,
+        recovery: &Recovery,
+        machines: &dyn Fn(GroupId) -> io::Result<PathBuf>,
+    ) -> Result<(), BackupError>;
 
     fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<AnyWriteResult>) -> Request<Untyped>;
     fn read(&self, mode: ReadMode, answer: Sender<Result<(), ReadError>>) -> Request<Untyped>;

@@ -5,6 +5,7 @@ mod calls;
 mod divergence;
 mod leadership;
 pub(super) mod operator;
+mod recovery;
 
 use raft_proto::NodeId;
 use raft_sim::random::AnyIndex;
@@ -17,12 +18,13 @@ use super::{damage, liveness, probes};
 use crate::health::ClusterHealth;
 
 /// The number of different trials.
-pub(super) const COUNT: usize = 18;
+pub(super) const COUNT: usize = 21;
 
 /// Runs the trial with this number.
 pub(super) fn run(requests: &mut Requests<'_>, trial: usize) -> Check {
     let cluster = &mut requests.cluster;
-    let group = cluster.rng.index(cluster.settings.groups());
+    // The last trials concern whole nodes, which are the members of the first group.
+    let group = if trial < 18 { cluster.rng.index(cluster.settings.groups()) } else { 0 };
     let Some((leader, mut voters)) = cluster.leader(group).zip(cluster.settled_voters(group)) else {
         return Ok(());
     };
@@ -43,6 +45,9 @@ pub(super) fn run(requests: &mut Requests<'_>, trial: usize) -> Check {
         15 => calls::fail_apply(requests, leader.on(voters[0])),
         16 => operator::delete_group(requests, &voters),
         17 => operator::second_cluster(requests, voters[0]),
+        18 => recovery::witnessed_copy(requests, &voters),
+        19 => recovery::old_nodes_return(requests, &voters),
+        20 => recovery::drill(requests, &voters),
         _ => divergence::undeclared_copies(requests, &voters),
     }
 }

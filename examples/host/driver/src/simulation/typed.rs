@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::io;
 use std::panic::resume_unwind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use raft_proto::{Index, LogPosition};
 use super::difference::Difference;
 use super::subject::{AnyWriteResult, Bug, Model, Output, Subject, hide_output, is_known};
 use crate::applier::{AnyMachine, NewMachine};
+use crate::backup::{BackupError, NewCluster, Recovery};
 use crate::disk::{GroupId, Uid};
 use crate::fatal::Fatal;
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Profile, Sessions, Untyped};
@@ -62,6 +63,15 @@ impl<M: Machine<Output: Debug>, V: PartialEq + Debug> Subject for Functions<'_, 
         let machine = (self.open)(directory)?;
         let states = vec![(Index::ZERO, self.view_of(&machine))];
         Ok(Box::new(TypedModel { functions: self, machine: RwLock::new(machine), states }))
+    }
+
+    fn recover(
+        &self,
+        cluster: NewCluster<'_>,
+        recovery: &Recovery,
+        machines: &dyn Fn(GroupId) -> io::Result<PathBuf>,
+    ) -> Result<(), BackupError> {
+        cluster.recover(recovery, |_, group| (self.open)(&machines(group)?)).map(drop)
     }
 
     fn write(&self, command: Bytes, policy: WritePolicy, answer: Sender<AnyWriteResult>) -> Request<Untyped> {

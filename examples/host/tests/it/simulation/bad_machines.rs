@@ -76,6 +76,20 @@ fn a_deleted_group_stays_deleted() {
 }
 
 #[test]
+fn copies_and_recoveries_begin_no_second_history() {
+    for (lasting, mark) in [(18, Mark::WitnessedCopy), (19, Mark::YieldedToRecovery), (20, Mark::Drill)] {
+        for seed in 0..cases::of(4) {
+            let (plan, groups) = (input(lasting, seed, 100), 1 + seed as usize % 2);
+            let report = match seed % 3 {
+                1 => database(seed).groups(groups).replay(&plan),
+                _ => chain().groups(groups).replay(&plan),
+            };
+            assert!(report.unwrap().count(mark) > 0, "{mark:?}, seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn a_seed_determines_the_whole_run() {
     assert_eq!(mixed(6).unwrap(), mixed(6).unwrap());
 }
@@ -90,6 +104,7 @@ fn the_checks_fail_without_each_remedy() {
         (Remedy::LeaderPolicy, 4, 10, "the preferred node 2 doesn't lead"),
         (Remedy::Health, 2, 10, "calls itself healthy"),
         (Remedy::Handshake, 7, 10, "a data directory that was replaced"),
+        (Remedy::Handshake, 18, 10, "an older copy"),
         (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
         (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
     ]) {

@@ -7,7 +7,7 @@ use raft_proto::{Body, Index, Message};
 
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::handshake::FirstStart;
+use crate::handshake::{FirstStart, Known, Successor};
 use crate::node::admin::operation::encode_reply;
 use crate::node::admin::overloaded;
 use crate::node::admin::serving::Serving;
@@ -26,6 +26,17 @@ use crate::node::state::replies::Replies;
 /// The maximum number of steps of a driver in one turn, because the other groups and the inputs wait
 /// meanwhile.
 const STEPS: usize = 4;
+
+/// Returns whether to drop a message in either direction, because it could elect the leader of a second cluster.
+pub(super) fn forbids(
+    first_start: &FirstStart,
+    successor: &Successor,
+    known: &Known,
+    group: GroupId,
+    body: &Body,
+) -> bool {
+    (group == GroupId::FIRST && first_start.forbids(body)) || successor.forbids(body, known)
+}
 
 pub(super) struct GroupTurn<'a> {
     pub(super) group: &'a mut Group,
@@ -58,23 +69,15 @@ impl GroupTurn<'_> {
     /// Sends the driver's messages, and queues its writes. Returns whether it may have more.
     pub(super) fn step_driver(
         &mut self,
-        first_start: &FirstStart,
+        forbids: impl Fn(&Body) -> bool,
         notices: &mut Notices,
     ) -> Result<bool, Fatal> {
-        if first_start.is_greeting() {
-            return Ok(false);
-        }
         for _ in 0..STEPS {
             let Some(mut work) = self.group.driver.work()? else { return Ok(false) };
-            if self.group.id == GroupId::FIRST {
-                let is_allowed = |message: &Message| !first_start.forbids(&message.body);
-                work.messages.retain(is_allowed);
-                if let Some(write) = &mut work.write {
-                    write.messages.retain(is_allowed);
-                }
-            }
+            work.messages.retain(|message| !forbids(&message.body));
             self.send(work.messages, notices);
-            if let Some(write) = work.write {
+            if let Some(mut write) = work.write {
+                write.messages.retain(|message| !forbids(&message.body));
                 self.storage.push(LogTask::Write(write));
             }
         }

@@ -45,6 +45,15 @@ impl Engine {
         if let Some(detail) = self.duplicates.describe() {
             health.add(Problem::new(ProblemKind::Duplicate, detail));
         }
+        if let Some(node) = self.successor.yields_to(&self.known) {
+            let detail = format!(
+                "node {} takes no part in elections, because node {node} has a cluster that replaces its own: to \
+                 join that cluster, start it with an empty data directory. If that is a drill or a mistake, stop \
+                 it, and start node {node} with its old directory, or restart the old nodes",
+                self.own.id
+            );
+            health.add(Problem::new(ProblemKind::Replaced, detail));
+        }
         if let Some(waiting) = self.waiting() {
             health.add(Problem::new(ProblemKind::CatchingUp, waiting.describe()));
         }

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use raft_proto::ConfState;
+use raft_proto::{Body, ConfState};
 
-use super::group_turn::GroupTurn;
+use super::group_turn::{GroupTurn, forbids};
 use super::{Engine, State};
 use crate::disk::{GroupId, internal};
 use crate::driver::Formats;
@@ -111,7 +111,8 @@ impl Engine {
 
         turn.accept_calls(&mut self.calls);
         turn.send_relays(&mut self.replies);
-        let has_more = turn.step_driver(&self.first_start, &mut self.notices)?;
+        let forbids = |body: &Body| forbids(&self.first_start, &self.successor, &self.known, id, body);
+        let has_more = !self.first_start.is_greeting() && turn.step_driver(forbids, &mut self.notices)?;
         self.waiting += turn.group.driver.waiting();
         self.is_checking |= turn.group.admission.awaits_quick_check(self.now);
         turn.begin_jobs(&mut self.budget);
@@ -149,6 +150,7 @@ impl Engine {
             if is_first {
                 formats = Some(Formats::of(book)).filter(|new| *new != Formats::of(self.known.book()));
                 knows_more = self.known.set_members(&self.own, members, book);
+                storage.set_witness(&self.known.witness, true);
                 // Without members, the node connects to those in its settings.
                 let members =
                     if self.first_start.is_undecided() { ConfState::default() } else { members.clone() };
@@ -158,6 +160,9 @@ impl Engine {
         }
         if is_first {
             storage.on_applied(group.driver.applied());
+            if !self.known.has_had_leader && group.summary.view.leader.is_some() {
+                (self.known.has_had_leader, knows_more) = (true, true);
+            }
         }
         if let Some(founders) = group.driver.founders().filter(|_| is_first) {
             knows_more |= self.known.add_founders(founders);

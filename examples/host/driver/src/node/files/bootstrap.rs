@@ -99,14 +99,19 @@ fn unstarted_voters(log: &LogReader) -> Option<Vec<NodeId>> {
     (log.last_index().is_zero() && !voters.is_empty()).then_some(voters)
 }
 
-/// Returns the greeting that a node needs if it could begin an empty cluster without the listed members.
-pub(crate) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
-    let lone_voter = match unstarted_voters(log).as_deref() {
+/// Returns the greeting that a node needs if it could begin a cluster without the listed members.
+pub(crate) fn greeting(settings: &NodeSettings, disk: &Disk) -> FirstStart {
+    let members = settings.peers().into_keys().collect();
+    if disk.snapshots.marks().is_unstarted() {
+        // It waits for no former peers, because in a drill they still serve.
+        return FirstStart::new(NodeId::new(settings.id), members, settings.tick);
+    }
+    let lone_voter = match unstarted_voters(&disk.reader).as_deref() {
         Some([only]) if only.get() == settings.id => Some(*only),
         Some(_) if settings.vouch => None,
         _ => return FirstStart::default(),
     };
-    let greeting = FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick);
+    let greeting = FirstStart::new(lone_voter, members, settings.tick);
     let has_address = settings.advertise.is_some() || settings.members.contains_key(&settings.id);
     if settings.await_former_peers.unwrap_or(has_address) {
         greeting.await_claims(settings.tick)
@@ -115,17 +120,16 @@ pub(crate) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
     }
 }
 
-/// Lets only one of the listed members begin a cluster from existing data. A greeting can't decide that,
-/// because the members may still run the cluster that this one replaces.
+/// Lets only one of the listed members begin a cluster from existing data. Unlike the greeting, this also
+/// holds for members that can't reach each other.
 pub(crate) fn check_restored_start(settings: &NodeSettings, disk: &Disk) -> Result<(), StartError> {
     let (marks, dir) = (disk.snapshots.marks(), settings.data_dir.display());
-    match settings.members.range(..settings.id).next() {
-        _ if !marks.is_unstarted() => Ok(()),
+    match settings.members.range(..settings.id).next().filter(|_| marks.needs_lowest_id()) {
         Some((lowest, _)) => Err(StartError::Options(format!(
             "{dir} begins a cluster of its own, so only one node may restore, recover or import. If node {lowest} or \
              another has done that, move this directory aside and join. Otherwise list only this node at its \
              first start"
         ))),
-        None => marks.started().map_err(StartError::Disk),
+        None => Ok(()),
     }
 }

@@ -223,6 +223,10 @@ impl Cluster<'_> {
                 self.mark(Mark::RefusedRollback, format_args!("node {id} stops: {failure}"));
                 return self.crash(id);
             }
+            Fatal::MemberHasCluster { .. } => {
+                self.mark(Mark::RefusedRecovery, format_args!("node {id} stops: {failure}"));
+                return self.crash(id);
+            }
             // After undeclared copies, the cluster may have retired any directory.
             _ if node.files.marks().damage().is_some() && (node.is_damaged || may_diverge) => {
                 self.node_mut(id).is_damaged = true;
