@@ -7,6 +7,7 @@
 //! [`peers`], [`roster`] and [`disk_state`] hold facts that other parts may read. Otherwise no part imports
 //! another, and none imports the driver.
 
+pub(crate) mod capacity;
 pub(crate) mod delivery;
 pub(crate) mod disk_state;
 pub(crate) mod divergence;

@@ -111,6 +111,16 @@ impl Budget {
         })
     }
 
+    /// Returns the size up to which a state in memory has room for three copies and the shortest log.
+    ///
+    /// A volume that is too small for that log still holds a little, so that a trial works on it.
+    pub(crate) fn capacity(&self) -> u64 {
+        match self.room() {
+            u64::MAX => u64::MAX,
+            room => (room.saturating_sub(MIN_CEILING) / 3).max(room / 8),
+        }
+    }
+
     /// Notes whether the last write has failed for lack of space.
     pub(crate) fn set_full(&mut self, is_full: bool) {
         if is_full && !self.is_full {
@@ -382,6 +392,18 @@ mod tests {
                 let log = budget.ceiling() / MIB + 16;
                 assert!(budget.shortage().is_some() || 2 * (state + log) <= volume, "{state} of {volume}");
             }
+        }
+    }
+
+    #[test]
+    fn a_state_at_the_capacity_has_room_for_its_next_snapshot_beside_a_full_log() {
+        assert_eq!(Budget::new(None, None).capacity(), u64::MAX);
+        for volume in (160..20_000).step_by(97) {
+            let state = review(volume, &[]).0.capacity() / MIB;
+            let log = review(volume, &[(state, 0)]).0.ceiling() / MIB + 16;
+            assert!(2 * state + log <= volume, "{state} of {volume}");
+            // A volume of the planned size is never the limit.
+            assert!(4 * state + 256 > volume, "{state} of {volume}");
         }
     }
 
