@@ -114,11 +114,14 @@ groups:
           summary: "Heartbeats of {{ $labels.instance }} are slow. Check the network, or raise tick-ms."
 
       - alert: RaftKvStoreNearlyFull
-        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*raft-kv.*"} >= 0.8 * etcd_server_quota_backend_bytes
+        expr: >-
+          etcd_mvcc_db_total_size_in_bytes{job=~".*raft-kv.*"} >= 0.8 * etcd_server_quota_backend_bytes
+          or etcd_mvcc_db_total_size_in_bytes{job=~".*raft-kv.*"} + raft_kv_history_bytes
+          >= 0.8 * raft_kv_capacity_bytes
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses 80% of the limit. Delete keys, or raise it with `raft-kv limit`."
+          summary: "{{ $labels.instance }} uses 80% of its quota or capacity. `raft-kv limit` shows both."
 
       - alert: RaftKvStoreFull
         expr: max by (job) (raft_kv_full{job=~".*raft-kv.*"}) == 1
@@ -131,7 +134,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is filling up. Enlarge the volume, and set a quota."
+          summary: "The disk of {{ $labels.instance }} is filling up. Enlarge the volume, or delete keys."
 
       - alert: RaftKvDiskFull
         expr: raft_disk_full{job=~".*raft-kv.*"} == 1

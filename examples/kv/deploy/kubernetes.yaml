@@ -134,9 +134,11 @@ spec:
           livenessProbe:
             tcpSocket: { port: https }
             failureThreshold: 6
-          # Enough for data that takes 512 MiB of memory: see "Plan a cluster" in docs/operations.md.
+          # Enough for a store of 1 GiB: see "Plan a cluster" in docs/operations.md. The node sees only the
+          # limit, and refuses puts by it. The last GiB is for peaks of requests, responses and watches.
           resources:
             requests: { cpu: 250m, memory: 3Gi }
+            limits: { memory: 4Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -11,7 +11,7 @@ pub(crate) struct LimitOptions {
     #[command(flatten)]
     pub(crate) server: Server,
     /// New quota for both protocols, such as 8GiB or 500MB. Each node needs more memory than that. Without
-    /// it, the current quota and size are shown.
+    /// it, the current size, quota and capacity are shown.
     #[arg(value_parser = size::bytes(1 << 20..=u64::MAX))]
     pub(crate) size: Option<u64>,
 }

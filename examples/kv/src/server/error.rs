@@ -21,6 +21,8 @@ pub(super) enum Error {
     Busy,
     /// Nothing was done, because the store is full or its alarm was raised.
     Full,
+    /// Nothing was done, because the nodes have no room for a larger store, for this reason.
+    NoRoom(String),
     /// The store or a limit refuses the request.
     Refused(raft_etcd::Error),
 }
@@ -57,6 +59,7 @@ impl fmt::Display for Error {
             Error::Full => f.write_str(
                 "the store accepts no more values; delete keys, or check and raise its limit with `raft-kv limit`",
             ),
+            Error::NoRoom(why) => f.write_str(why),
             Error::Refused(error) => error.fmt(f),
         }
     }

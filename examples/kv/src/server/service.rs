@@ -10,9 +10,11 @@
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
 //! * [`space`]: the limit on the store's size
+//! * [`capacity`], [`room`]: the size for which the nodes have disk space and memory
 //! * [`urls`]: the members' URLs for etcd's clients
 //! * [`metrics`], [`counters`]: the figures for Prometheus
 
+mod capacity;
 mod claims;
 mod counters;
 mod keys;
@@ -21,6 +23,7 @@ mod memory;
 mod metrics;
 mod pages;
 mod replicated;
+mod room;
 mod space;
 mod state;
 mod store;
@@ -30,6 +33,7 @@ mod watches;
 use std::sync::Arc;
 
 use crate::task::spawn;
+pub(super) use capacity::growth_of_put;
 pub(super) use counters::Counted;
 pub(super) use memory::Charged;
 pub(super) use metrics::METRICS_TYPE;
@@ -41,8 +45,9 @@ impl Service {
     /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
+        self.measure_memory();
         let [a, b, c, d, e] = [(); 5].map(|()| self.clone());
-        spawn(async move { a.warn_of_space().await });
+        spawn(async move { a.watch_space().await });
         spawn(async move { b.run_lease_clock().await });
         spawn(async move { c.dispatch_changes().await });
         spawn(async move { d.publish_urls().await });

@@ -63,7 +63,7 @@ use crate::command::claims::Claim;
 use crate::command::import::Import;
 use crate::command::leases::LeaseCommand;
 use crate::command::settings::Setting;
-use crate::command::{self, Command, CommandError, Operation};
+use crate::command::{self, Command, CommandError, Operation, Session};
 use claims::Claims;
 use history::Change;
 use import::Imports;
@@ -143,7 +143,14 @@ impl Machine {
 
     /// Returns the sizes of the store, and its limit.
     pub fn space(&self) -> Space {
-        self.revisions.space(&self.store)
+        let staged = self.imports.staged.as_ref().map_or(0, |staged| staged.store.size());
+        Space { staged, ..self.revisions.space(&self.store) }
+    }
+
+    /// Returns whether a command with this session would be executed. Otherwise it changes no key, and gets
+    /// the outcome of an earlier attempt or an error.
+    pub fn is_new(&self, session: &Session) -> bool {
+        self.sessions.outcome(session).is_none()
     }
 
     /// Returns the value of a key.

@@ -2,6 +2,7 @@
 //! in the modules mostly gRPC.
 
 pub(crate) mod calls;
+mod capacity;
 mod client;
 mod follower_commits;
 mod leaderless;

@@ -40,6 +40,33 @@ fn a_server_with_a_full_disk_serves_reads_and_recovers_by_itself() {
 }
 
 #[test]
+fn a_flood_of_puts_leaves_room_to_delete_and_to_take_snapshots() {
+    if !can_mount() {
+        return;
+    }
+    let mut cluster = Cluster::new(1, &[]);
+    cluster.nodes[0].bootstrap_on_small_disk(160);
+    cluster.start_all();
+    cluster.leader();
+    let (node, addr) = (&cluster.nodes[0], cluster.nodes[0].http);
+    node.write("/kv/first", VALUE);
+    std::thread::scope(|scope| {
+        for client in 0..64 {
+            scope.spawn(move || {
+                let put = |number| request(addr, "PUT", &format!("/kv/{client}-{number}"), &[], &VALUE);
+                let refused = (0..).map(|number| put(number).unwrap()).find(|it| it.status == 507).unwrap();
+                assert!(refused.text().contains("the store is full"), "{}", refused.text());
+            });
+        }
+    });
+    node.command(&["snapshot"]).succeeds();
+    assert_eq!(node.delete("/kv/first").unwrap().status, 204);
+    node.command(&["snapshot"]).succeeds();
+    node.free_disk();
+    wait_until("puts work on the larger disk", || node.put("/kv/first", VALUE).unwrap().status == 204);
+}
+
+#[test]
 fn a_server_warns_of_a_filling_disk_while_writes_still_work() {
     if !can_mount() {
         return;
@@ -100,10 +127,13 @@ fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
     let call = |path: &str, body: &str| request(etcd, "POST", path, &[], body.as_bytes()).unwrap();
     let renew = || call("/v3/lease/keepalive", r#"{"ID": 7}"#);
     wait_until("the lease is granted", || call("/v3/lease/grant", r#"{"ID": 7, "TTL": 12}"#).status < 500);
+    node.fill_disk(DISK);
     wait_until("the disk is full", || {
         node.put("/kv/large", VALUE).unwrap();
         renew().status == 429
     });
+    // Whatever the node frees, its reserve no longer fits.
+    node.fill_disk(4);
     let full = Instant::now();
     wait_until("the lease's time is over", || {
         assert_ne!(renew().status, 200);

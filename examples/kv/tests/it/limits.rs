@@ -3,6 +3,7 @@
 
 mod capacity;
 mod connections;
+mod memory;
 mod requests;
 mod responses;
 mod stalls;

@@ -37,5 +37,9 @@ fn describe(space: &Value) -> String {
         (space["alarm"] == true, "; puts fail until `etcdctl alarm disarm`"),
     ];
     let notes: String = notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)).collect();
-    format!("{} of {} used{notes}", size(used), size(limit))
+    let quota = format!("{} of {} used{notes}", size(used), size(limit));
+    let Some(capacity) = number(space, "capacity") else { return quota };
+    let total = used.saturating_add(number(space, "history").unwrap_or(0));
+    let note = if total >= capacity { "; the store is full" } else { "" };
+    format!("{quota}\n{} with the history; the nodes have room for {}{note}", size(total), size(capacity))
 }

@@ -144,7 +144,7 @@ impl From<Unserved> for Error {
             Unserved::Refused(error) => error,
             Unserved::Removed => Error::MEMBER_REMOVED,
             Unserved::Busy | Unserved::Write(WriteError::Overloaded) => Error::TOO_MANY_REQUESTS,
-            Unserved::Full | Unserved::Write(WriteError::DiskFull) => Error::NO_SPACE,
+            Unserved::Full | Unserved::NoRoom(_) | Unserved::Write(WriteError::DiskFull) => Error::NO_SPACE,
             Unserved::Write(WriteError::TooLarge { .. }) => Error::REQUEST_TOO_LARGE,
             Unserved::Read(ReadError::TimedOut) => Error::TIMEOUT,
             Unserved::NoLeader(_)

@@ -30,7 +30,7 @@ pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
     let status = service.node.inspect().await.ok_or(Error::TIMEOUT)?.status;
     let space = service.space();
     let leader = status.leader.filter(|_| !service.node.is_removed());
-    let alarms = alarms(api).into_iter().map(|member| format!("memberID:{member} alarm:NOSPACE "));
+    let alarms = alarms(api).await.into_iter().map(|member| format!("memberID:{member} alarm:NOSPACE "));
     let leaderless = leader.is_none().then(|| Error::NO_LEADER.to_string());
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     Ok(StatusResponse {
@@ -50,11 +50,12 @@ pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
 }
 
 /// Returns the members in whose name the alarm `NOSPACE` holds: those for which a client has raised it, and
-/// this one while the store is at its limit.
-fn alarms(api: &Api) -> BTreeSet<u64> {
+/// this one while the store is at its limit or its capacity.
+async fn alarms(api: &Api) -> BTreeSet<u64> {
+    let is_full = api.service.sizes().await.usage.is_full();
     api.service.store(|machine| {
         let (space, mut members) = (machine.space(), machine.settings().alarms.clone());
-        members.extend((space.data >= space.limit).then_some(api.service.settings.id.get()));
+        members.extend((is_full || space.data >= space.limit).then_some(api.service.settings.id.get()));
         members
     })
 }
@@ -72,10 +73,10 @@ pub(super) async fn alarm(
     service.confirm(deadline).await?;
     let is_raised = || service.store(|machine| machine.settings().alarms.contains(&member));
     let members = match (request.action(), request.alarm()) {
-        (AlarmAction::Get, AlarmType::None | AlarmType::Nospace) => alarms(api),
+        (AlarmAction::Get, AlarmType::None | AlarmType::Nospace) => alarms(api).await,
         (AlarmAction::Activate, AlarmType::Nospace) => {
             service.set(&Setting::Raise(member), deadline).await?;
-            if !is_raised() && alarms(api).len() >= MAX_ALARMS {
+            if !is_raised() && alarms(api).await.len() >= MAX_ALARMS {
                 let text = format!("the alarm was raised for too many members (limit {MAX_ALARMS})");
                 return Err(Error::new(Code::ResourceExhausted, text));
             }

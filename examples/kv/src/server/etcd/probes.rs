@@ -78,7 +78,7 @@ impl Probe {
 
 /// Returns the reason why `/health` fails, in etcd's words.
 async fn trouble(service: &Service, is_serializable: bool, ignores_space: bool) -> Option<String> {
-    if !ignores_space && service.lack_of_space(&service.sizes().await.space).is_some() {
+    if !ignores_space && service.lack_of_space(&service.sizes().await).is_some() {
         return Some("ALARM NOSPACE".to_owned());
     }
     if !is_serializable && (service.node.view().leader.is_none() || service.node.is_removed()) {

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::outlet::Outlet;
 use crate::server::error::Error as Unserved;
-use crate::server::service::{AGAIN, Charged, Service, WatchStream};
+use crate::server::service::{AGAIN, Charged, Service, WatchStream, growth_of_put};
 
 /// The time of the lease that a waiter gets if it names none, in seconds.
 const DEFAULT_TTL: i64 = 60;
@@ -100,6 +100,8 @@ impl Waiter {
         if service.node.view().leader.is_none() {
             service.confirm(service.deadline()).await?;
         }
+        // Only the first attempt needs room, because a later one may repeat a write that was applied.
+        let _admitted = service.admit(growth_of_put(&key, &value), None, service.deadline()).await?;
         let claim = service.new_claim(&key).await?;
         let mut waiter = Waiter { queue, key, lease, created: 0, claim, is_deleted: false };
         let mut is_in_doubt = false;

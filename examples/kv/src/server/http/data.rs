@@ -13,6 +13,7 @@ use super::request::conditions::{self, Change, Conditions, Current, TaggedChange
 use super::request::{self, Head};
 use super::response;
 use crate::server::error::Error;
+use crate::server::service::growth_of_put;
 use crate::web::failure::{Failure, INDEX, NODE};
 use crate::web::text;
 
@@ -40,6 +41,9 @@ pub(super) async fn write(
         let stamp = session.stamp.filter(|_| api.service.node.command_version() >= Stamp::SINCE);
         Session { stamp: stamp.map(|stamp| Stamp { fingerprint: change.fingerprint(), ..stamp }), ..session }
     });
+    let unserved = |error| Failure::of_unserved_write(error, head.session.is_some());
+    let growth = new_value(&change).map_or(0, |value| growth_of_put(key(&change), value));
+    let _admitted = api.service.admit(growth, session.as_ref(), head.deadline).await.map_err(unserved)?;
     let served = match change {
         Change::Plain(operation) => {
             let command = request::encode(session, operation)?;
@@ -47,7 +51,7 @@ pub(super) async fn write(
         }
         Change::Tagged(change) => commit_tagged(api, head, session, number, &change).await,
     };
-    let mut result = served.map_err(|error| Failure::of_unserved_write(error, head.session.is_some()));
+    let mut result = served.map_err(unserved);
     if let Ok(response) = &mut result {
         if head.method == Method::PUT && response.status().is_success() {
             response.extensions_mut().insert(Current(Some(body)));
@@ -134,6 +138,17 @@ fn name(change: &Change) -> &'static str {
         Change::Plain(Operation::Put { .. }) => "put",
         Change::Plain(Operation::Delete { .. }) => "delete",
         Change::Plain(Operation::CompareAndSet { .. }) | Change::Tagged(_) => "compare-and-set",
+    }
+}
+
+/// Returns the value that a change may set.
+fn new_value(change: &Change) -> Option<&Bytes> {
+    match change {
+        Change::Plain(Operation::Put { value, .. }) => Some(value),
+        Change::Plain(Operation::Delete { .. }) => None,
+        Change::Plain(Operation::CompareAndSet { new, .. }) | Change::Tagged(TaggedChange { new, .. }) => {
+            new.as_ref()
+        }
     }
 }
 

@@ -23,13 +23,14 @@ struct Change {
     limit: u64,
 }
 
-fn describe(api: &Api) -> Response {
-    let space = api.service.space();
+async fn describe(api: &Api) -> Response {
+    let (space, usage) = (api.service.space(), api.service.sizes().await.usage);
     let body = json!({
         "limit": space.limit,
         "set": space.is_set,
         "used": space.data,
         "history": space.history,
+        "capacity": usage.capacity,
         "alarm": space.is_alarmed,
     });
     json(StatusCode::OK, &body)
@@ -38,7 +39,7 @@ fn describe(api: &Api) -> Response {
 /// Handles `GET /limit`.
 pub(super) async fn get(State(api): Shared, head: Head) -> Result<Response, Failure> {
     api.service.confirm(head.deadline).await.map_err(Failure::read_refused)?;
-    Ok(describe(&api))
+    Ok(describe(&api).await)
 }
 
 /// Handles `PUT /limit`.
@@ -62,5 +63,5 @@ pub(super) async fn put(State(api): Shared, head: Head, body: Body) -> Result<Re
             failure => failure,
         }
     })?;
-    Ok(describe(&api))
+    Ok(describe(&api).await)
 }

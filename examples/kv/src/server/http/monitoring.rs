@@ -78,7 +78,7 @@ pub(super) async fn health(State(api): Shared, uri: Uri) -> Response {
     let error = match health.fault() {
         Some(fault) if fault.kind == ProblemKind::Bootstrapping => Some(format!("{fault}{WAY_OUT}")),
         Some(fault) => Some(fault.to_string()),
-        None => api.service.lack_of_space(&api.service.sizes().await.space),
+        None => api.service.lack_of_space(&api.service.sizes().await),
     };
     if let Some(error) = error {
         if !(health.is_healthy() && text::has_parameter(uri.query(), "exclude", Some("NOSPACE"))) {

@@ -171,7 +171,9 @@ impl Failure {
     pub(super) fn of_unserved_write(error: Error, with_session: bool) -> Failure {
         match error {
             Error::Write(error) => Failure::of_write(&error, with_session),
-            Error::Full => Failure::new(StatusCode::INSUFFICIENT_STORAGE, error, Some("none")),
+            Error::Full | Error::NoRoom(_) => {
+                Failure::new(StatusCode::INSUFFICIENT_STORAGE, error, Some("none"))
+            }
             error => Failure::write_refused(error),
         }
     }

@@ -34,6 +34,11 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
     };
     let unserved = |error| Failure::of_unserved_write(error, true);
     service.await_version(SINCE, head.deadline).await.map_err(unserved)?;
+    service.admit_import(&import.step, head.deadline).await.map_err(|error| match error {
+        // The client would retry a 507.
+        Error::NoRoom(why) => Failure::conflict(why),
+        error => unserved(error),
+    })?;
     if let Step::Finish { .. } = import.step {
         block_in_place(|| service.node.ignore_claims()).map_err(Failure::write_refused)?;
     }

@@ -14,6 +14,7 @@ use raft_kv::command::etcd;
 use raft_kv::machine::{Answer, Cost, MAX_READ_WORK, MAX_RESPONSE, Pinned, View};
 use tokio::time::Instant;
 
+use super::capacity::growth;
 use super::memory::{Charged, QUICK, SMALL};
 use super::state::Service;
 use crate::server::error::Error;
@@ -143,12 +144,13 @@ impl Service {
             // The store would choose by the index, so a rebuilt cluster would repeat the ids of the old one.
             *id = fastrand::i64(1..);
         }
-        let is_large = may_return_many(&write);
+        let (is_large, growth) = (may_return_many(&write), growth(&write));
         let command = etcd::encode(write)?;
         if command.len() > self.request_limit() {
             return Err(raft_etcd::Error::REQUEST_TOO_LARGE.into());
         }
         self.await_version(etcd::SINCE, deadline).await?;
+        let admitted = self.admit(growth, None, deadline).await?;
         // The size is known only when the write can no longer be refused.
         let most = (MAX_RESPONSE * weight).min(self.settings.max_response_memory);
         let reserved = if is_large { Some(self.reserve(most, deadline).await?) } else { None };
@@ -156,6 +158,7 @@ impl Service {
         let Answer::Etcd(written) = self.commit(command, options).await?.output else {
             return Err(Error::mismatch());
         };
+        drop(admitted);
         let written = written?;
         let reserved = match reserved {
             Some(reserved) => reserved,

@@ -21,8 +21,9 @@ impl Service {
     /// Returns all metrics as text, or `None` if the node doesn't respond.
     pub(in crate::server) async fn metrics(&self) -> Option<String> {
         let mut all = self.node.metrics().await?;
-        let Sizes { keys, sessions, space } = self.sizes().await;
-        let is_full = self.lack_of_space(&space).is_some();
+        let sizes = self.sizes().await;
+        let is_full = self.lack_of_space(&sizes).is_some();
+        let Sizes { keys, sessions, space, usage } = sizes;
         let (connections, (streams, watches)) = (self.settings.connections.stats(), self.watch_counts());
         let [responses, events] = self.memory_used();
         let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
@@ -48,6 +49,7 @@ impl Service {
         let sometimes = [
             ("raft_kv_etcd_certificate_expires_timestamp_seconds", "When --etcd-cert expires", expires),
             ("etcd_server_quota_backend_bytes", "Limit on the size of the keys and values", limit),
+            ("raft_kv_capacity_bytes", "Room of the voters for keys, values and history", usage.capacity),
             ("process_resident_memory_bytes", "Size of the process in memory", resident_memory()),
         ];
         let present = sometimes.into_iter().filter_map(|(name, help, value)| Some((name, help, value?)));

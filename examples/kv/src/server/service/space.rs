@@ -8,7 +8,8 @@ use raft_kv::machine::{Answer, Outcome, Space};
 use slog::{info, warn};
 use tokio::time::{Instant, sleep};
 
-use super::state::Service;
+use super::capacity::Usage;
+use super::state::{Service, Sizes};
 use crate::server::error::Error;
 
 /// The time between two looks at the size.
@@ -36,9 +37,22 @@ impl Warnings {
             true => Shortage::Full,
             false => (space.data >= space.limit / 5 * 4).then_some(Shortage::Near)?,
         };
-        let is_news = |(last, limit, at)| shortage > last || limit != space.limit || now >= at + REPEAT;
+        self.unless_repeated(shortage, space.limit, now)
+    }
+
+    fn due_for_capacity(&mut self, usage: &Usage, now: Instant) -> Option<Shortage> {
+        let shortage = match usage.is_full() {
+            true => Shortage::Full,
+            false => (usage.size >= usage.capacity? / 5 * 4).then_some(Shortage::Near)?,
+        };
+        // Another capacity is no news, because it changes all the time on a shared volume.
+        self.unless_repeated(shortage, 0, now)
+    }
+
+    fn unless_repeated(&mut self, shortage: Shortage, limit: u64, now: Instant) -> Option<Shortage> {
+        let is_news = |(last, last_limit, at)| shortage > last || last_limit != limit || now >= at + REPEAT;
         self.last.is_none_or(is_news).then(|| {
-            self.last = Some((shortage, space.limit, now));
+            self.last = Some((shortage, limit, now));
             shortage
         })
     }
@@ -67,8 +81,11 @@ impl Service {
     }
 
     /// Returns the reason why puts on this node fail for lack of space, if they do.
-    pub(in crate::server) fn lack_of_space(&self, space: &Space) -> Option<String> {
-        (space.is_alarmed || (space.is_full() && self.is_limited(space))).then(|| explain(space))
+    pub(in crate::server) fn lack_of_space(&self, Sizes { space, usage, .. }: &Sizes) -> Option<String> {
+        if space.is_alarmed || (space.is_full() && self.is_limited(space)) {
+            return Some(explain(space));
+        }
+        usage.is_full().then(|| usage.explain())
     }
 
     /// Changes a setting of the cluster, and waits until this node shows it.
@@ -83,12 +100,22 @@ impl Service {
         Ok(())
     }
 
-    /// Warns before the store is full, and while it is.
-    pub(super) async fn warn_of_space(&self) {
-        let (log, mut warnings) = (&self.settings.log, Warnings::default());
+    /// Keeps the capacity up to date. Warns before the store is full, and while it is.
+    pub(super) async fn watch_space(&self) {
+        let (log, mut warnings, mut of_capacity) =
+            (&self.settings.log, Warnings::default(), Warnings::default());
+        self.measure().await;
         loop {
             sleep(INTERVAL).await;
-            let space = self.sizes().await.space;
+            self.measure_memory();
+            let Sizes { space, usage, .. } = self.measure().await;
+            match of_capacity.due_for_capacity(&usage, Instant::now()) {
+                Some(Shortage::Near) => warn!(log, "the store is nearly full"; "reason" => %usage),
+                Some(Shortage::Full) => {
+                    warn!(log, "puts fail for lack of space"; "reason" => usage.explain())
+                }
+                None => {}
+            }
             if !space.is_alarmed && !self.is_limited(&space) {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! The settings and the parts of the service.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use slog::Logger;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
+use super::capacity::{Gate, Usage};
 use super::memory::{Charged, Memory};
 use crate::access::{Denied, Identity, Right};
 use crate::server::budget::Budget;
@@ -94,6 +95,7 @@ pub(in crate::server) struct Sizes {
     pub(in crate::server) keys: usize,
     pub(in crate::server) sessions: usize,
     pub(in crate::server) space: Space,
+    pub(in crate::server) usage: Usage,
 }
 
 /// See the [module](super).
@@ -122,6 +124,9 @@ pub(in crate::server) struct Service {
     pub(super) is_enabled: AtomicBool,
     /// The sizes when the store could last be read.
     pub(super) last_sizes: Mutex<Sizes>,
+    /// The size of the store that fits into this node's memory, in bytes.
+    pub(super) memory_capacity: AtomicU64,
+    pub(super) gate: Mutex<Gate>,
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
@@ -141,6 +146,8 @@ impl Service {
             checksums: Semaphore::new(1),
             is_enabled: AtomicBool::new(false),
             last_sizes: Mutex::default(),
+            memory_capacity: AtomicU64::new(u64::MAX),
+            gate: Mutex::default(),
             watches: Mutex::default(),
             opened: Notify::new(),
             waiters: watch::Sender::new(()),

@@ -1,6 +1,7 @@
 //! Reads this node's store without stalling the runtime, which may have only one worker, if `apply` hangs.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
@@ -11,6 +12,7 @@ use raft_kv::machine::Replica;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
+use super::capacity::Usage;
 use super::state::{Service, Sizes};
 
 /// The time for which a worker waits for the store before it passes its other tasks to another thread. Doing
@@ -28,11 +30,18 @@ impl Service {
 
     /// Returns the sizes of the store, or the last known ones if it stays busy.
     pub(in crate::server) async fn sizes(&self) -> Sizes {
-        let read =
-            |store: &Replica| Sizes { keys: store.len(), sessions: store.sessions(), space: store.space() };
-        let now = timeout(SIZES_TIMEOUT, self.local(read)).await;
+        let read = async {
+            let capacity = self.node.capacity(self.memory_capacity.load(Ordering::Relaxed)).await?;
+            let sizes = self.local(|store| {
+                let space = store.space();
+                let usage = Usage::new(&space, capacity.disk, capacity.overall);
+                Sizes { keys: store.len(), sessions: store.sessions(), space, usage }
+            });
+            sizes.await.ok()
+        };
+        let now = timeout(SIZES_TIMEOUT, read).await;
         let mut last = self.last_sizes.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok(Ok(now)) = now {
+        if let Ok(Some(now)) = now {
             *last = now;
         }
         last.clone()

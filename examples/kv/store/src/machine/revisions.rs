@@ -189,6 +189,7 @@ impl Revisions {
         Space {
             data: store.size(),
             history: self.history.size(),
+            staged: 0,
             limit: limit.unwrap_or(self.limits.data),
             is_set: limit.is_some(),
             is_alarmed: !alarms.is_empty(),

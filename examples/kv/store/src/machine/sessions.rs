@@ -53,9 +53,9 @@ impl Sessions {
     }
 
     /// Returns the outcome of a request that must not be applied, or `None` if the request is new.
-    pub(super) fn previous_outcome(&mut self, session: &Session, index: Index) -> Option<Outcome> {
+    pub(super) fn outcome(&self, session: &Session) -> Option<Outcome> {
         let is_old = session.stamp.is_some_and(|stamp| stamp.since < self.horizon());
-        let Some(last) = self.by_client.get_mut(&session.client) else {
+        let Some(last) = self.by_client.get(&session.client) else {
             return is_old.then_some(Outcome::Forgotten);
         };
         let stamps = session.stamp.zip(last.stamp);
@@ -64,15 +64,24 @@ impl Sessions {
             let is_covered = stamps.is_some_and(|(new, last)| new.since >= last.since);
             return (is_old && !is_covered).then_some(Outcome::Forgotten);
         }
-        let outcome = match stamps {
+        Some(match stamps {
             _ if session.serial < last.serial => Outcome::StaleSerial,
             Some((new, last)) if new != last => Outcome::ReusedSerial,
             _ => last.outcome.clone(),
-        };
-        if let Some(client) = self.by_use.remove(&last.used) {
-            self.by_use.insert(index, client);
+        })
+    }
+
+    /// Returns the [`outcome`](Sessions::outcome), and counts a retry as a use of its session.
+    pub(super) fn previous_outcome(&mut self, session: &Session, index: Index) -> Option<Outcome> {
+        let outcome = self.outcome(session)?;
+        if let Some(last) =
+            self.by_client.get_mut(&session.client).filter(|last| session.serial <= last.serial)
+        {
+            if let Some(client) = self.by_use.remove(&last.used) {
+                self.by_use.insert(index, client);
+            }
+            last.used = index;
         }
-        last.used = index;
         Some(outcome)
     }
 

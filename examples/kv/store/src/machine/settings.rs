@@ -49,6 +49,8 @@ pub struct Space {
     pub data: u64,
     /// The size of the history in bytes.
     pub history: u64,
+    /// The size of the keys and values of an unfinished import, in bytes.
+    pub staged: u64,
     /// The limit in bytes.
     pub limit: u64,
     /// Whether the limit was set, so that it holds for both protocols.
