@@ -272,14 +272,14 @@ impl<R: Replica> Cluster<R> {
         self.input(node, Input::Read(context.into()));
     }
 
-    /// Returns the time until a new write has finished. The client repeats it every second.
+    /// Returns the time until a new write has finished. The client repeats it every second or timeout.
     pub(super) fn time_write(&mut self) -> u64 {
-        let start = self.now;
+        let (start, timeout) = (self.now, self.model.timing.timeout().max(SECOND));
         let is_done = (0..60).any(|_| {
             self.write();
-            self.run_until(SECOND, |it| it.writes.last().is_some_and(|(began, _)| *began >= start))
+            self.run_until(timeout, |it| it.writes.last().is_some_and(|(began, _)| *began >= start))
         });
-        assert!(is_done, "no write has finished in a minute");
+        assert!(is_done, "no write has finished in 60 attempts");
         self.now - start
     }
 

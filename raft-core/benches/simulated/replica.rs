@@ -39,6 +39,8 @@ pub(crate) enum Feature {
     /// Followers hold appends that arrive early. Otherwise each small one that passes a large one causes
     /// copies.
     EarlyAppends,
+    /// `commit_on_followers`.
+    Precommits,
     Pauses,
     MembershipChanges,
 }

@@ -85,14 +85,15 @@ impl World {
         };
 
         let mut rng = Rng::with_seed(seed);
-        let timing = draw_timing(&mut rng);
         let faults = [Broken, Reset, Reset, Deaf, Mute, Dark, Down, Crash, Loss];
         let slowness = [Delay, LateReplies, LateReplies, Reordering, Squeeze, Burst];
-        let operations = [Pause, Transfer, if rng.bool() { Demotion } else { Removal }];
+        let operations = [Pause, Transfer, Transfer, if rng.bool() { Demotion } else { Removal }];
         let disturbance = rng.choice([&faults[..], &slowness, &operations].concat()).unwrap();
+        let timing = draw_timing(&mut rng, disturbance);
         let length = timing.per_mille(match disturbance {
             Reset | Crash | Transfer => 0,
             Down | Pause if rng.bool() => rng.u64(2_000..20_000),
+            Deaf | Mute | Dark if rng.u8(..3) == 0 => rng.u64(2_000..10_000),
             // A longer silence ends the leader's term, as `Delay` does.
             LateReplies => rng.u64(100..900),
             Broken | Deaf | Mute | Dark | Down | Delay | Loss | Reordering | Squeeze | Burst | Pause
@@ -104,15 +105,20 @@ impl World {
         let period = length + timing.per_mille(rng.u64(2_000..5_000));
 
         // Only short worlds with few voters have many writes, because those take long to simulate.
-        let is_busy = count == 1 && is_short && rng.u8(..5) == 0;
+        let is_brief = count == 1 && is_short && timing.timeout() <= 2 * SECOND;
+        let is_busy = is_brief && rng.u8(..5) == 0;
         let mut model = draw_model(&mut rng, timing, is_busy);
         let mut wanted = if is_busy { 1 } else { rng.choice([10, 20, 50, 100]).unwrap() } * MILLISECOND;
         // The leader's window matters only if a round trip of messages is about as much as the queue holds.
-        if count == 1 && is_short && rng.u8(..16) == 0 {
+        if is_brief && rng.u8(..16) == 0 {
             let (round_trip, max_message_bytes) = (rng.u64(60..100) * MILLISECOND, 4 << 10);
             model =
                 Model { voters: 3, round_trip, queue: 32, command_bytes: 4_000, max_message_bytes, ..model };
             wanted = round_trip / rng.u64(16..32);
+        }
+        // Precommits matter where a round trip is long.
+        if !is_busy && rng.u8(..5) == 0 {
+            (model.precommits, model.round_trip) = (true, model.round_trip.max(30 * MILLISECOND));
         }
         let bulk = draw_bulk(&mut rng, &mut model, disturbance);
         // The writes take at most half of the leader's link, and a quarter of a window of 256 messages and
@@ -140,6 +146,11 @@ impl World {
         self.model.round_trip >= self.model.timing.per_mille(400)
     }
 
+    /// Returns whether the disturbance ends within two election timeouts.
+    pub(super) fn is_short(&self) -> bool {
+        self.length < 2 * self.model.timing.timeout()
+    }
+
     /// Returns whether appends of 256 KiB or more are usual, or in flight during the disturbance.
     pub(super) fn has_large_appends(&self) -> bool {
         self.bulk != Bulk::None || self.model.command_bytes >= 256 << 10
@@ -163,6 +174,7 @@ impl World {
         let all = [
             (self.model.log != Log::InMemory).then_some(Feature::SlowStorage),
             matches!(self.bulk, Bulk::Import(_) | Bulk::Regular(_)).then_some(Feature::EarlyAppends),
+            self.model.precommits.then_some(Feature::Precommits),
             (self.disturbance == Pause).then_some(Feature::Pauses),
             matches!(self.disturbance, Demotion | Removal).then_some(Feature::MembershipChanges),
         ];
@@ -170,7 +182,11 @@ impl World {
     }
 }
 
-fn draw_timing(rng: &mut Rng) -> Timing {
+fn draw_timing(rng: &mut Rng, disturbance: Disturbance) -> Timing {
+    // Operators raise the timeout where links are lossy.
+    if disturbance == Disturbance::Loss && rng.bool() {
+        return Timing { election_ticks: rng.choice([50, 100]).unwrap(), ..DEFAULT_TIMING };
+    }
     if rng.bool() {
         return DEFAULT_TIMING;
     }
@@ -247,6 +263,9 @@ impl fmt::Display for World {
             "{streams:?}, queue {queue} × {max_message_bytes} B, {}/s × {command_bytes} B",
             SECOND / self.interval
         )?;
+        if model.precommits {
+            f.write_str(" through a follower")?;
+        }
         match model.log {
             Log::InMemory => Ok(()),
             Log::Cold { .. } => f.write_str(", a cold log"),

@@ -1,7 +1,7 @@
 //! Sorts the worlds into kinds, so that a gain in one kind can't hide a loss in another.
 
 use super::draw::{Bulk, Disturbance, World};
-use crate::simulated::model::{DEFAULT_TIMING, Log, Streams, TICK};
+use crate::simulated::model::{DEFAULT_TIMING, Log, SECOND, Streams, TICK};
 
 /// Returns the kinds of a world: its disturbance, and each trait of its network, load and settings.
 pub(super) fn of(world: &World) -> Vec<String> {
@@ -20,6 +20,9 @@ pub(super) fn of(world: &World) -> Vec<String> {
         ("a short queue", model.queue <= 32),
         ("a large command", matches!(bulk, Bulk::Single(_))),
         ("unreported loss of large appends", drops_appends && world.has_large_appends()),
+        ("a long unreported outage", [Deaf, Mute, Dark].contains(&disturbance) && !world.is_short()),
+        ("a long timeout on a lossy link", disturbance == Loss && model.timing.timeout() >= 5 * SECOND),
+        ("writes through a follower", model.precommits),
         ("an import", matches!(bulk, Bulk::Import(_))),
         ("regular large commands", matches!(bulk, Bulk::Regular(_))),
         ("the default timing", model.timing == DEFAULT_TIMING),

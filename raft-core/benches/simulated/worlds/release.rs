@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use cases::pairs::Trade;
+use cases::pairs::{Pair, Trade};
 
 use super::judge::Trials;
 use super::measures::{Costs, MEASURES, Measure, PHASES, Phase};
@@ -13,15 +13,23 @@ use super::measures::{Costs, MEASURES, Measure, PHASES, Phase};
 /// The losses that the next release accepts, and that its changelog names. Empty this list at a release.
 pub(super) const TRADES: &[Trade] = &[];
 
-/// Returns each cost in which today's core differs from the release. `Greater` means that it is worse. Two
-/// pairs of trials must agree, because a difference in only one is luck.
-pub(super) fn differences(own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(String, Ordering)> {
-    let mut found = unequal(&own.first(1)[0], &release.first(1)[0]);
+/// Compares each cost of today's core with the release's. Two pairs of trials must agree, because a
+/// difference in only one is luck.
+pub(super) fn compare(own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(String, Pair)> {
+    let first = [own.first(1)[0], release.first(1)[0]];
+    let mut found = unequal(&first[0], &first[1]);
     if !found.is_empty() {
         let again = unequal(&own.first(2)[1], &release.first(2)[1]);
         found.retain(|it| again.contains(it));
     }
-    found.into_iter().map(|(phase, measure, order)| (format!("{phase:?} {measure:?}"), order)).collect()
+    let pair = |phase, measure| {
+        let order =
+            found.iter().find(|it| (it.0, it.1) == (phase, measure)).map_or(Ordering::Equal, |it| it.2);
+        // A jam counts as a trace, and would outweigh all other values.
+        let values = first.map(|it| if first.contains(&Costs::JAMMED) { 0 } else { it.get(phase, measure) });
+        (format!("{phase:?} {measure:?}"), Pair { order, values })
+    };
+    PHASES.into_iter().flat_map(|phase| MEASURES.map(|measure| pair(phase, measure))).collect()
 }
 
 /// Returns the costs that are higher on one side, by a fifth plus the measure's resolution. The side that

@@ -78,6 +78,10 @@ pub(super) struct Costs {
     pub(super) election_ticks: Option<u32>,
     /// Whether the first node has a higher priority than the others. Nodes read it when they start.
     pub(super) prefers_first: bool,
+    /// Whether the nodes set `commit_on_followers`. They read it when they start.
+    pub(super) precommits: bool,
+    /// Whether the nodes have timed no small write before the load begins.
+    pub(super) is_untimed: bool,
 }
 
 pub(super) struct Plant {
@@ -156,7 +160,7 @@ impl Plant {
             plant.run(ms(2_000));
         }
         // A service has had a few writes before it is overloaded.
-        for node in 0..voters {
+        for node in (0..voters).filter(|_| !costs.is_untimed) {
             plant.ask(node, Request::write("", drop));
             plant.run(ms(2_000));
         }
@@ -170,6 +174,7 @@ impl Plant {
         (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
         settings.election_ticks = self.costs.election_ticks.unwrap_or(settings.election_ticks);
         settings.leader_policy = LeaderPolicy::new().priority((self.costs.prefers_first && node == 0).into());
+        settings.commit_on_followers = self.costs.precommits;
         seams::stop_clock(&mut settings);
         (self.tune)(&mut settings);
         settings

@@ -52,9 +52,10 @@ fn trouble_leaves_no_trace_and_admission_does_no_harm() {
 
 #[test]
 fn unchanged_code_gives_equal_pairs() {
-    let [first, second] = [(); 2].map(|()| costs::record(1..1 + cases::of(2)));
+    let [first, second] = [(); 2].map(|()| costs::record(&Vec::from_iter(1..=cases::of(2))));
     assert_eq!(first, second);
     assert_eq!(pairs::judge(&first, &second).report, "");
+    assert_eq!(pairs::further_seeds(&first, &second, 0), [0; 0]);
 }
 
 /// Fewer writes in flight make the batches smaller, but no quicker. So a low limit could confirm itself.

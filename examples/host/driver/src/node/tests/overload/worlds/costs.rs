@@ -1,7 +1,6 @@
 //! What users pay in a world.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -90,23 +89,12 @@ fn of_trial(world: &World, bills: &Bills) -> BTreeMap<String, Cost> {
 }
 
 /// Runs the worlds of these seeds, on all processors.
-pub(super) fn record(seeds: Range<u64>) -> Records {
-    let (all, seeds, records) = (seeds.end - seeds.start, Mutex::new(seeds), Mutex::new(Records::new()));
-    let next = || seeds.lock().unwrap().next();
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
-                while let Some(seed) = next() {
-                    let (_, world) = kinds::draw(seed);
-                    let costs = of_trial(&world, &trial::run(&world));
-                    let mut records = records.lock().unwrap();
-                    records.insert(seed, costs);
-                    if records.len() % 100 == 0 {
-                        eprintln!("{} of {all} worlds", records.len());
-                    }
-                }
-            });
-        }
+pub(super) fn record(seeds: &[u64]) -> Records {
+    let records = Mutex::new(Records::new());
+    cases::pairs::for_each_world(seeds, |seed| {
+        let (_, world) = kinds::draw(seed);
+        let costs = of_trial(&world, &trial::run(&world));
+        records.lock().unwrap().insert(seed, costs);
     });
     records.into_inner().unwrap()
 }

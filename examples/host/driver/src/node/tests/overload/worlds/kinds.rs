@@ -10,7 +10,7 @@ use super::draw::{Disturbance, Pool, World};
 /// Changes a [quiet] service into a world of one kind.
 type Mix = fn(&mut World, &mut Rng);
 
-const MIXES: [(&str, Mix); 11] = [
+const MIXES: [(&str, Mix); 15] = [
     ("pool", pool),
     ("import on the leader", |world, rng| import(world, rng, 0)),
     ("thin link", thin_link),
@@ -22,6 +22,10 @@ const MIXES: [(&str, Mix); 11] = [
     ("transfer", transfer),
     ("pool beside others", pool_beside_others),
     ("import on a follower", |world, rng| import(world, rng, 1)),
+    ("burst after a stall", burst_after_stall),
+    ("only large writes", only_large_writes),
+    ("small writes on a thin link", small_writes_on_thin_link),
+    ("commits on followers", commits_on_followers),
 ];
 /// The seeds in each round that draw any one disturbance. Each kind then gets about as many as a mix.
 const SIMPLE: usize = 7;
@@ -155,6 +159,47 @@ fn flood_after_burst(world: &mut World, rng: &mut Rng) {
 fn flood_after_idleness(world: &mut World, rng: &mut Rng) {
     let idle = ms(rng.u64(1_000..15_000));
     flood(world, rng, 0.0, idle);
+}
+
+/// A client waits for one batch and sends the next, which needs under a third of its timeout.
+fn burst_after_stall(world: &mut World, rng: &mut Rng) {
+    (world.costs.apply, world.costs.delay) = ([Duration::ZERO; 3], ms(pick(rng, &[5, 30, 50, 75])));
+    (world.clients, world.interval) = (vec![rng.usize(..2)], ms(200));
+    (world.timeout, world.length) = (world.latency() * rng.u32(3..10), ms(rng.u64(800..3_000)));
+    let (idle, writes) = (ms(pick(rng, &[0, 100, 300, 1_000])), pick(rng, &[100, 300, 1_000]));
+    world.disturbance = Disturbance::BurstAfterStall { earlier: rng.u32(2..8), idle, writes };
+}
+
+/// Each command needs most of a second on a link, and a few clients keep that busy.
+fn only_large_writes(world: &mut World, rng: &mut Rng) {
+    (world.costs.apply, world.costs.link_byte) = ([Duration::ZERO; 3], Duration::from_micros(5));
+    (world.voters, world.costs.is_untimed) = (3, true);
+    (world.command_bytes, world.clients) = (rng.u32(60_000..200_000), vec![pick(rng, &[0, 1, 1])]);
+    world.interval = 6 * world.work();
+    let clients = rng.u32(2..7);
+    let pool =
+        Pool { clients, node: world.clients[0], timeout: world.timeout, backoff: ms(100), is_alone: true };
+    (world.disturbance, world.length) = (Disturbance::Import(pool, None), ms(30_000));
+}
+
+/// As [`thin_link`], with writes that are no larger than a few probes.
+fn small_writes_on_thin_link(world: &mut World, rng: &mut Rng) {
+    (world.costs.apply, world.costs.link_byte) =
+        ([Duration::ZERO; 3], Duration::from_micros(rng.u64(10..25)));
+    (world.voters, world.groups, world.clients) = (3, pick(rng, &[16, 64]), vec![1]);
+    world.command_bytes = pick(rng, &[200, 400]);
+    world.interval = world.work().div_f64(between(rng, 0.2, 0.35));
+    world.disturbance = Disturbance::Burst(ms(rng.u64(1_000..3_000)).div_duration_f64(world.work()) as u32);
+}
+
+/// The nodes are in different regions, and the clients of a follower rely on `commit_on_followers`.
+fn commits_on_followers(world: &mut World, rng: &mut Rng) {
+    (world.costs.precommits, world.costs.delay) = (true, ms(rng.u64(20..75)));
+    (world.clients, world.length) = (vec![1], ms(rng.u64(200..3_000)));
+    let (is_deaf, is_mute) = pick(rng, &[(true, false), (false, true), (true, true)]);
+    let outage = Disturbance::Outage { node: rng.usize(..3), is_deaf, is_mute, count: pick(rng, &[1, 4]) };
+    let others = [Disturbance::DiskStall(None), Disturbance::Burst(100), Disturbance::Overload(2.0)];
+    world.disturbance = if rng.bool() { outage } else { pick(rng, &others) };
 }
 
 /// The overload lasts for many timeouts, so it shows what a node does to find out whether it is over.

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use cases::pairs::{Pairs, Trade, Verdict};
+use cases::pairs::{Pair, Pairs, Trade, Verdict};
 
 use super::costs::{Cost, Records};
 use super::kinds;
@@ -17,22 +17,39 @@ fn compare(own: Cost, other: Cost) -> Ordering {
     exceeds(own, other).cmp(&exceeds(other, own))
 }
 
-/// Judges two runs of the same seeds. For a single world, the report has its values too.
-pub(super) fn judge(today: &Records, release: &Records) -> Verdict {
-    let (mut pairs, mut values) = (Pairs::default(), String::new());
+fn pair_up(today: &Records, release: &Records) -> Pairs {
+    let mut pairs = Pairs::default();
     for (seed, costs) in today {
-        let (kind, world) = kinds::draw(*seed);
+        let (kind, _) = kinds::draw(*seed);
         for (name, own) in costs {
             let other = release[seed][name];
-            pairs.record(kind, name, *seed, compare(*own, other));
-            if today.len() == 1 && *own != other {
-                values += &format!("{name}: {}, against {}\n", own.value, other.value);
-            }
-        }
-        if !values.is_empty() {
-            values += &format!("in {world:?}\n");
+            pairs.record(
+                kind,
+                name,
+                *seed,
+                Pair { order: compare(*own, other), values: [own.value, other.value] },
+            );
         }
     }
-    let verdict = pairs.judge(TRADES);
+    pairs
+}
+
+/// Returns the seeds that both sides must run too, after this many further rounds.
+pub(super) fn further_seeds(today: &Records, release: &Records, rounds: u32) -> Vec<u64> {
+    pair_up(today, release).further_seeds(rounds, |seed| vec![kinds::draw(seed).0.to_owned()])
+}
+
+/// Judges two runs of the same seeds. For a single world, the report has its values too.
+pub(super) fn judge(today: &Records, release: &Records) -> Verdict {
+    let mut values = String::new();
+    if let Some((seed, costs)) = today.first_key_value().filter(|_| today.len() == 1) {
+        for (name, own) in costs.iter().filter(|(name, own)| **own != release[seed][*name]) {
+            values += &format!("{name}: {}, against {}\n", own.value, release[seed][name].value);
+        }
+        if !values.is_empty() {
+            values += &format!("in {:?}\n", kinds::draw(*seed).1);
+        }
+    }
+    let verdict = pair_up(today, release).judge(TRADES);
     Verdict { report: values + &verdict.report, ..verdict }
 }

@@ -96,6 +96,8 @@ struct Trial<'a> {
     rng: Rng,
     command: Bytes,
     calls: Vec<Call>,
+    /// The timeout of the writes that meet a stall before a burst.
+    earlier_timeout: Option<Duration>,
     pool: Option<Pool>,
     /// The clients of the pool that have no open write, each after the time of its next.
     resting: BTreeSet<(Duration, u32)>,
@@ -119,7 +121,7 @@ pub(super) fn run_tuned(world: &World, tune: impl Fn(&mut NodeSettings) + 'stati
     let plant = Plant::tuned(world.costs, world.voters, world.groups, Box::new(tune));
     let (rng, command) = (Rng::with_seed(world.seed), vec![1; world.command_bytes as usize].into());
     let (calls, pool, resting) = Default::default();
-    Trial { world, plant, rng, command, calls, pool, resting, ended: channel() }.run()
+    Trial { world, plant, rng, command, calls, earlier_timeout: None, pool, resting, ended: channel() }.run()
 }
 
 impl Trial<'_> {
@@ -221,16 +223,17 @@ impl Trial<'_> {
                 self.pool = None;
             }
             Disturbance::Flood { earlier, idle, writes } => {
-                (0..earlier).for_each(|_| self.write());
-                while self.calls.iter().rev().any(|call| call.time.end == Duration::MAX) {
-                    self.wait(ms(5));
-                }
-                self.wait(idle);
-                (0..writes).for_each(|_| self.write());
+                self.write_twice(earlier, idle, writes);
                 for _ in 0..4 {
                     self.wait(length / 4);
                     self.write_as(Caller::Urgent);
                 }
+            }
+            Disturbance::BurstAfterStall { earlier, idle, writes } => {
+                self.plant.disks_stall_until = self.plant.now + length;
+                self.earlier_timeout = Some(length + self.world.timeout);
+                self.write_twice(earlier, idle, writes);
+                self.wait(self.world.timeout);
             }
             Disturbance::Drain { factor, is_shared } => {
                 self.plant.transfer_all(1);
@@ -239,6 +242,17 @@ impl Trial<'_> {
                 self.offer(length, interval);
             }
         }
+    }
+
+    /// Sends a burst, waits for its end and then for a pause, and sends another.
+    fn write_twice(&mut self, earlier: u32, pause: Duration, later: u32) {
+        (0..earlier).for_each(|_| self.write());
+        self.earlier_timeout = None;
+        while self.calls.iter().rev().any(|call| call.time.end == Duration::MAX) {
+            self.wait(ms(5));
+        }
+        self.wait(pause);
+        (0..later).for_each(|_| self.write());
     }
 
     fn start_pool(&mut self, pool: Pool) {
@@ -312,7 +326,7 @@ impl Trial<'_> {
             }
             _ => {
                 let node = *self.rng.choice(&self.world.clients).unwrap();
-                (node, self.world.timeout, self.rng.u64(..self.world.groups))
+                (node, self.earlier_timeout.unwrap_or(self.world.timeout), self.rng.u64(..self.world.groups))
             }
         };
         self.plant.ask(node, request.in_group(GroupId(group)).deadline(self.plant.now + timeout));
