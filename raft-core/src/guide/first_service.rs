@@ -5,7 +5,6 @@
 //! [`Ready`]: crate::Ready
 //! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`snapshot_needed`]: crate::Ready::snapshot_needed
-//! [full standing]: super::glossary#full-standing
 //! [how much it may remove]: super::storage#compaction
 //! [lost its disk]: super::membership#a-lost-disk
 //! [outcome of each proposal]: crate#outcome-of-a-proposal
