@@ -6,4 +6,5 @@ pub(crate) mod directory;
 pub(crate) mod log_queue;
 mod origin;
 pub(crate) mod storage;
+mod suspected_quota;
 pub(crate) mod waiting;

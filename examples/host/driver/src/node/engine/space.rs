@@ -33,6 +33,13 @@ impl Engine {
         self.warn_of_shortage();
     }
 
+    pub(super) fn tick_budget(&mut self) {
+        if let Some((bytes, left)) = self.budget.tick(self.now) {
+            warn!(self.settings.log, "the files may have a quota, so the log is kept short";
+                "bytes" => bytes, "next_try_in_s" => left.as_secs());
+        }
+    }
+
     /// The measure is the node's own data, because the volume may be shared.
     fn warn_of_shortage(&mut self) {
         let Some((used, free)) = self.budget.shortage() else {

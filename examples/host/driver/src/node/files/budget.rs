@@ -8,7 +8,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use super::suspected_quota::SuspectedQuota;
 use crate::disk::GroupId;
 use crate::disk::internal::{Space, Trim};
 use crate::parts::disk_state::Room;
@@ -42,8 +44,7 @@ pub(crate) struct Budget {
     /// The size of the first volume, as the operator states it.
     stated: Option<u64>,
     volumes: Vec<Space>,
-    /// The size of the log and the snapshots when they last found no space, unless the volume explains that.
-    remembered: Option<u64>,
+    quota: SuspectedQuota,
     /// The bytes of an unfinished snapshot, if a write has found no space since the last review.
     unfinished: Option<u64>,
     /// The size of the log when a snapshot found no space, until that snapshot is retried.
@@ -81,7 +82,7 @@ impl Budget {
     /// which entries in flight take beyond its ceiling. The lower bound keeps a large state from writing
     /// snapshots all the time.
     fn ceiling(&self) -> u64 {
-        let limit = if self.is_full { Some(self.log + self.state) } else { self.remembered };
+        let limit = if self.is_full { Some(self.log + self.state) } else { self.quota.size() };
         let room = self.room().min(limit.unwrap_or(u64::MAX));
         let share = room.saturating_sub(2 * self.state) / 5 * 2;
         self.fixed_ceiling.unwrap_or(share.max(self.state / 2).max(MIN_CEILING))
@@ -96,7 +97,7 @@ impl Budget {
     /// A node needs room for three copies of its state. In memory, those are its snapshot, its next one and a
     /// received one. On disk, they are the machine's files, a received snapshot and the files made from it.
     ///
-    /// The remembered size doesn't count, because nothing would end the warning once a quota is raised.
+    /// A suspected quota doesn't count, because it may have been raised.
     pub(crate) fn shortage(&self) -> Option<(u64, u64)> {
         let on_disk: u64 = self.volumes.iter().map(|space| space.machine).sum();
         let snapshots = if on_disk > 0 { on_disk } else { 3 * self.state };
@@ -146,14 +147,18 @@ impl Budget {
             // The volume itself is full, so a later measurement will show when that has ended. The margin is
             // for the reserve, and for a snapshot that was in progress.
             let room = volumes.first().map_or(u64::MAX, |space| space.room);
-            self.remembered.take_if(|size| room <= *size + self.state + MIN_CEILING);
+            self.quota.dismiss_if(|size| room <= size + self.state + MIN_CEILING);
             self.volumes = volumes;
             self.is_due = true;
         }
     }
 
-    pub(crate) fn tick(&mut self) {
-        self.is_due |= self.log.max(self.reviewed) > self.bytes();
+    /// Returns the size of a suspected quota and the time for which it still holds, if they are to be logged.
+    pub(crate) fn tick(&mut self, now: Duration) -> Option<(u64, Duration)> {
+        let before = self.quota.size();
+        let reminder = self.quota.tick(now, self.is_full);
+        self.is_due |= self.log.max(self.reviewed) > self.bytes() || self.quota.size() != before;
+        reminder
     }
 
     /// Notes the size of the log's files, and after a trim whether another may free more.
@@ -199,7 +204,8 @@ impl Budget {
         let size = self.log + self.state;
         let failed_at = self.unfinished.take().map(|unfinished| size + unfinished);
         // Files that have outgrown the remembered size show that the limit was raised.
-        self.remembered = failed_at.or(self.remembered.filter(|limit| size <= limit + MIN_CEILING));
+        self.quota.dismiss_if(|limit| size > limit + MIN_CEILING);
+        failed_at.into_iter().for_each(|size| self.quota.on_failure(size));
         let (budget, is_over) = (self.bytes(), self.log > self.ceiling());
         // Entries wait only if that helps. Otherwise they may fill the disk.
         let will_shrink = groups.iter().any(|(_, it)| it.is_in_progress || it.unapplied > budget / 2);
@@ -338,6 +344,18 @@ mod tests {
         assert!(budget.bytes() < BYTES);
         review_again(&mut budget, &[(400, 150)]);
         assert_eq!(budget.bytes(), BYTES);
+    }
+
+    #[test]
+    fn the_budget_grows_again_some_time_after_a_failure() {
+        let (mut budget, _) = review(100_000, &[(50, 100)]);
+        budget.on_snapshot_too_large(0);
+        review_again(&mut budget, &[(50, 100)]);
+        let budgets = [0, 9, 11].map(|second| {
+            budget.tick(Duration::from_secs(second));
+            budget.bytes()
+        });
+        assert_eq!(budgets, [MIN_CEILING / 2, MIN_CEILING / 2, BYTES]);
     }
 
     #[test]
