@@ -39,8 +39,8 @@ pub(crate) struct Transport {
     connections: BTreeMap<Token, Connection>,
     last: Token,
     scratch: Vec<u8>,
-    /// The peers whose broken connections the next [`wait`](Transport::wait) reports.
-    broken: Vec<NodeId>,
+    /// The broken connections that the next [`wait`](Transport::wait) reports.
+    broken: Vec<(NodeId, Lane)>,
 }
 
 impl Transport {
@@ -106,7 +106,13 @@ impl Transport {
         let silent = self.connections.values().filter(|it| is_silent(it));
         self.broken.extend(silent.filter_map(Connection::peer_to_report));
         self.connections.retain(|_, connection| !is_silent(connection));
-        inputs.extend(self.broken.drain(..).map(Input::Disconnected));
+        for (peer, lane) in self.broken.drain(..) {
+            inputs.push(if lane == Lane::Control {
+                Input::Disconnected(peer)
+            } else {
+                Input::Unreachable(peer)
+            });
+        }
         if self.events.iter().any(|event| event.token() == LISTENER) {
             while let Ok((stream, _)) = self.listener.accept() {
                 // The peer connects again.
@@ -135,11 +141,11 @@ impl Transport {
 }
 
 impl Connection {
-    /// Returns the peer if the node must learn that this connection has broken: it has brought the peer's
-    /// heartbeats, or may have lost entries for the peer.
-    fn peer_to_report(&self) -> Option<NodeId> {
+    /// Returns the peer and the lane if the node must learn that this connection has broken: it has brought
+    /// the peer's heartbeats, or may have lost entries for the peer.
+    fn peer_to_report(&self) -> Option<(NodeId, Lane)> {
         let lane = if self.addr.is_none() { Lane::Control } else { Lane::Log };
-        self.peer.filter(|_| self.lane == lane)
+        self.peer.filter(|_| self.lane == lane).map(|peer| (peer, lane))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -190,5 +196,5 @@ fn a_broken_connection_for_entries_is_reported() {
     while !transport.connections.is_empty() {
         inputs.extend(transport.wait::<super::Counter>(PATIENCE).unwrap());
     }
-    assert!(matches!(inputs[..], [Input::Disconnected(peer)] if peer.get() == 2));
+    assert!(matches!(inputs[..], [Input::Unreachable(peer)] if peer.get() == 2));
 }

@@ -23,10 +23,13 @@ pub enum Input<M: Machine> {
     Request(Request<M>),
     /// A job has ended.
     Done(Done),
-    /// The connection on which a peer's [control lane](super::Lane) arrives has closed, or the one that
-    /// carries the log lane to the peer. This is optional. With it, a killed leader is replaced and a lost
-    /// large entry is sent again within a few ticks, instead of after an election timeout.
+    /// The connection on which a peer's [control lane](super::Lane) arrives has closed, so the peer is
+    /// probably gone. This is optional. With it, a killed leader is replaced within a few ticks, instead of
+    /// after an election timeout.
     Disconnected(NodeId),
+    /// The connection that carries the log lane to a peer has broken, so entries may be lost. This is
+    /// optional. With it, a lost large entry is sent again within a few ticks.
+    Unreachable(NodeId),
 }
 
 /// A whole node of a replicated service, without a thread, a socket or a clock. It takes [`Input`]s and the
@@ -113,6 +116,7 @@ impl<M: Machine> Node<M> {
             Input::Request(request) => self.engine.handle_request(now, request.any),
             Input::Done(done) => self.engine.handle_done(now, done),
             Input::Disconnected(peer) => self.engine.handle_disconnected(now, peer),
+            Input::Unreachable(peer) => self.engine.handle_unreachable(now, peer),
         }
     }
 
@@ -182,6 +186,7 @@ impl<M: Machine> fmt::Debug for Input<M> {
             Input::Request(request) => request.fmt(f),
             Input::Done(done) => done.fmt(f),
             Input::Disconnected(peer) => f.debug_tuple("Disconnected").field(peer).finish(),
+            Input::Unreachable(peer) => f.debug_tuple("Unreachable").field(peer).finish(),
         }
     }
 }

@@ -69,6 +69,12 @@ impl Engine {
         }
     }
 
+    pub(crate) fn handle_unreachable(&mut self, now: Duration, peer: NodeId) {
+        if self.begin_input(now) {
+            self.on_peer(PeerEvent::Unreachable(peer));
+        }
+    }
+
     pub(crate) fn poll(&mut self, now: Duration) -> Result<Option<Action>, Fatal> {
         self.advance(now);
         self.jobs.is_idle = false;
