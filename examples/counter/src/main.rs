@@ -25,6 +25,7 @@ mod network;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io::BufRead;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -51,7 +52,7 @@ enum Input {
     /// The connection to a peer has broken.
     Unreachable(NodeId),
     /// A line that was typed.
-    Line(String),
+    Line(Vec<u8>),
 }
 
 /// The only client is the terminal.
@@ -92,7 +93,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     network::listen(listener, sender.clone());
     let peers = Peers::new((id, own), sender.clone());
     thread::spawn(move || {
-        for line in std::io::stdin().lines().map_while(Result::ok) {
+        for line in std::io::stdin().lock().split(b'\n').map_while(Result::ok) {
             let _ = sender.send(Input::Line(line));
         }
     });
@@ -111,7 +112,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Take all inputs that have queued up, so that one `Ready` and one sync cover them.
         for input in first.into_iter().chain(inputs.try_iter().take(QUEUE)) {
             match input {
-                Input::Line(line) => process(&mut server, line).unwrap_or_else(|error| println!("{error}")),
+                Input::Line(line) => process(&mut server, &line).unwrap_or_else(|error| println!("{error}")),
                 Input::Message(message) => server.step(message)?,
                 Input::Peer(id, address) if !peers.knows(id) => peers.set_address(id, address),
                 Input::Peer(..) => {}
@@ -127,7 +128,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Starts a command. Its result is printed when it is known.
-fn process(server: &mut Server<PathBuf, &Peers>, line: String) -> Result<(), Box<dyn Error>> {
+fn process(server: &mut Server<PathBuf, &Peers>, line: &[u8]) -> Result<(), Box<dyn Error>> {
+    // Files from Windows may start with a byte order mark, and end their lines with CR LF.
+    let line = std::str::from_utf8(line)?.trim_start_matches('\u{feff}').trim_end();
     match line.split_once(' ') {
         Some(("add", node)) if node.contains(' ') => {
             let (id, _) = introduction(node.as_bytes()).ok_or("type add ID IP:PORT")?;
@@ -136,7 +139,7 @@ fn process(server: &mut Server<PathBuf, &Peers>, line: String) -> Result<(), Box
         Some(("add", id)) => server.change(ConfChangeV2::add_voter(id.parse()?))?,
         Some(("remove", id)) => server.change(ConfChangeV2::remove(id.parse()?))?,
         _ if line == "get" => server.read(0),
-        _ if line == "+1" || session(line.as_bytes()).is_some() => server.write(0, line.into()),
+        _ if line == "+1" || session(line.as_bytes()).is_some() => server.write(0, line.to_owned().into()),
         _ => println!("type +1 or get"),
     }
     Ok(())

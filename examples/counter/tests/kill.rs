@@ -215,3 +215,14 @@ fn a_new_file_is_private() {
     let file = raft_example_counter::files::Files::open(&directory.path().to_owned(), "log").unwrap();
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o077, 0);
 }
+
+#[test]
+fn a_line_that_is_not_utf_8_gets_an_error_and_a_byte_order_mark_is_harmless() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses: Vec<String> = addresses::free(1).into_iter().map(|(_, addr)| addr).collect();
+    bootstrap(directory.path(), &addresses);
+    let mut node = Node::start(1, directory.path(), &addresses);
+    node.process.stdin.as_ref().unwrap().write_all(b"\xeb").unwrap();
+    assert!(node.ask("+1").starts_with("invalid utf-8"));
+    assert_eq!(node.ask("\u{feff}get\r"), "0");
+}

@@ -21,9 +21,9 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if the process has ended.
-    pub fn send(&mut self, command: &str) -> io::Result<()> {
+    pub fn send(&mut self, command: impl AsRef<[u8]>) -> io::Result<()> {
         let input = self.process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        writeln!(input, "{command}")
+        input.write_all(&[command.as_ref(), b"\n"].concat())
     }
 
     /// Waits for the next answer.

@@ -1,7 +1,7 @@
 //! A node with a counter for each group.
 
 use std::error::Error;
-use std::io::{self, Read, stdin};
+use std::io::{self, BufRead, Read, stdin};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -67,7 +67,9 @@ impl Counters {
         Ok(self.all.get(group.parse::<usize>()?).ok_or("there is no such group")?)
     }
 
-    async fn answer(&self, line: &str) -> Result<String, Box<dyn Error>> {
+    async fn answer(&self, line: &[u8]) -> Result<String, Box<dyn Error>> {
+        // Files from Windows may start with a byte order mark, and end their lines with CR LF.
+        let line = std::str::from_utf8(line)?.trim_start_matches('\u{feff}').trim_end();
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["+1", group] => Ok(self.get(group)?.write("+1").await?.to_string()),
             ["get", group] => {
@@ -166,7 +168,7 @@ pub(crate) fn run(command: &str, arguments: &[String]) -> Result<(), Box<dyn Err
     }
     let counters = runtime.block_on(Counters::start(settings, groups.parse()?))?;
     println!("started");
-    for line in stdin().lines() {
+    for line in stdin().lock().split(b'\n') {
         match runtime.block_on(counters.answer(&line?)) {
             Ok(answer) => println!("{answer}"),
             Err(error) => println!("error: {error}"),

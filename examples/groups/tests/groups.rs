@@ -151,3 +151,12 @@ fn a_wiped_node_bootstraps_no_group_and_gets_its_data_back() {
     (1..=2).for_each(|id| test.restart(id));
     test.check();
 }
+
+#[test]
+fn a_line_that_is_not_utf_8_gets_an_error_and_a_byte_order_mark_is_harmless() {
+    let mut test = Test::start();
+    let node = test.cluster.nodes.values_mut().next().unwrap();
+    node.send(b"\xeb+1 1").unwrap();
+    assert!(node.answer().unwrap().starts_with("error: invalid utf-8"));
+    wait("the node reads no count", || node.ask("\u{feff}get 1\r").unwrap() == "0");
+}

@@ -9,7 +9,7 @@
 //! replace a machine, start node 4, and type `replace 2 4 127.0.0.1:7304`.
 
 use std::error::Error;
-use std::io::{self, Read, stdin};
+use std::io::{self, BufRead, Read, stdin};
 use std::process::ExitCode;
 
 use raft_host::{Bytes, Consistency, Host, Index, Settings, StateMachine, WriteSnapshot};
@@ -44,8 +44,9 @@ impl StateMachine for Counter {
 
 const USAGE: &str = "usage: raft-example-service bootstrap|start ID DIRECTORY ID=ADDRESS...";
 
-async fn respond(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Error>> {
-    Ok(match line {
+async fn respond(node: &Host<Counter>, line: &[u8]) -> Result<String, Box<dyn Error>> {
+    // Files from Windows may start with a byte order mark, and end their lines with CR LF.
+    Ok(match std::str::from_utf8(line)?.trim_start_matches('\u{feff}').trim_end() {
         "+1" => node.write("+1").await?.to_string(),
         "get" => node.read(Consistency::Linearizable, |counter| counter.0).await?.to_string(),
         request => node.administer(request.parse()?).await?.to_string(),
@@ -72,7 +73,7 @@ async fn run(arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
         _ => return Err(USAGE.into()),
     };
     tokio::spawn(node.clone().supervise());
-    for line in stdin().lines() {
+    for line in stdin().lock().split(b'\n') {
         println!("{}", respond(&node, &line?).await.unwrap_or_else(|error| format!("error: {error}")));
     }
     Ok(node.stop().await?)

@@ -23,7 +23,7 @@ const LOADS: [f64; 3] = [1.2, 2.0, 10.0];
 const CLIENTS: usize = 12;
 const WRITE: &str = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) \
                      SELECT max(i) FROM n";
-const COUNT: &str = "query SELECT count(*) FROM t";
+const COUNT: &str = "query SELECT count(*) FROM t;";
 const PATIENCE: Duration = Duration::from_secs(60);
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -40,7 +40,7 @@ impl Bench {
     fn send(&mut self) {
         self.sent += 1;
         // The log has at least one entry for each write that has succeeded.
-        let line = format!("once {} 1 {} {WRITE}", self.sent, self.succeeded);
+        let line = format!("once {} 1 {} {WRITE};", self.sent, self.succeeded);
         self.cluster.nodes[&(self.sent % self.nodes + 1)].send(&line);
     }
 
@@ -100,7 +100,7 @@ impl Bench {
 /// Returns a row of the table. Its rates are those of the second half of the time.
 fn measure(load: f64, time: Duration, nodes: u64) -> Result<String, Box<dyn Error>> {
     let cluster = Cluster::start(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?, None, PATIENCE);
-    cluster.ask(1, "execute CREATE TABLE t(a)");
+    cluster.ask(1, "execute CREATE TABLE t(a);");
     let mut bench = Bench { cluster, nodes, sent: 0, succeeded: 0, refused: 0, unknown: 0 };
     let (capacity, term) = (bench.capacity(time / 4), bench.term());
     let first_read = bench.offer(capacity * load, time / 2);

@@ -31,8 +31,8 @@ fn insert(client: usize, serial: u64) -> String {
 #[test]
 fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
     let mut cluster = start();
-    cluster.ask(2, "execute CREATE TABLE IF NOT EXISTS writes(client, serial, padding)");
-    cluster.ask(3, "execute CREATE INDEX IF NOT EXISTS by_client ON writes(client, serial)");
+    cluster.ask(2, "execute CREATE TABLE IF NOT EXISTS writes(client, serial, padding);");
+    cluster.ask(3, "execute CREATE INDEX IF NOT EXISTS by_client ON writes(client, serial);");
     // A leader stays until it is killed, so at least one of these is the leader.
     for id in [1, 2, 3] {
         cluster.write(CLIENTS, 100, insert);
@@ -54,7 +54,7 @@ fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
 
     let acknowledged = cluster.finish(insert);
     let rows: Vec<String> = acknowledged.iter().map(|count| format!("[{count},{count},{count}]")).collect();
-    let query = "query SELECT count(*), count(DISTINCT serial), max(serial) FROM writes GROUP BY client";
+    let query = "query SELECT count(*), count(DISTINCT serial), max(serial) FROM writes GROUP BY client;";
     for id in 1..=4 {
         assert_eq!(cluster.ask(id, query), format!("[{}]", rows.join(",")), "node {id}");
     }
@@ -79,32 +79,32 @@ fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
 #[test]
 fn a_wiped_node_gets_the_database_back() {
     let mut cluster = start();
-    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7");
+    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7;");
     cluster.kill(3);
     std::fs::remove_dir_all(cluster.directory(3)).unwrap();
     cluster.start_node(3);
-    assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[7]]");
+    assert_eq!(cluster.ask(3, "query SELECT * FROM t;"), "[[7]]");
 }
 
 /// A damaged header shows at the start. A damaged table shows only when a command uses it.
 #[test]
 fn a_damaged_database_is_replaced() {
     let mut cluster = start();
-    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7 AS a");
+    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7 AS a;");
     let (file, raft) = (cluster.directory(3).join("db.sqlite"), cluster.directory(3).join("raft"));
     for (repair, offset) in [(1, 0), (2, 2 * 4096)] {
-        assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[7]]");
+        assert_eq!(cluster.ask(3, "query SELECT * FROM t;"), "[[7]]");
         cluster.kill(3);
         Connection::open(&file).unwrap().execute_batch("PRAGMA journal_mode = DELETE").unwrap();
         File::options().write(true).open(&file).unwrap().write_all_at(&[0xa5; 100], offset).unwrap();
         cluster.start_node(3);
         if repair == 2 {
-            cluster.ask(1, "execute UPDATE t SET a = 8");
+            cluster.ask(1, "execute UPDATE t SET a = 8;");
             cluster.await_start(3);
         }
         assert!(raft.join(format!("set-aside-{repair}/machine/db.sqlite")).exists());
     }
-    assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[8]]");
+    assert_eq!(cluster.ask(3, "query SELECT * FROM t;"), "[[8]]");
 }
 
 #[test]

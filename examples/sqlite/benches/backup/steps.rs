@@ -50,8 +50,8 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     let create = |verb: &str, source: &str, rows: u64| {
         let created = measure(&open(&format!("{verb} 1 {verb} {source}")), Terminal::read);
         let node = open(&format!("start 1 {verb} 1={first}"));
-        let started = measure(&node, |node| node.read() + &node.ask("query SELECT 1"));
-        assert_eq!(node.ask("query SELECT count(*) FROM t WHERE body + 0 = rowid"), format!("[[{rows}]]"));
+        let started = measure(&node, |node| node.read() + &node.ask("query SELECT 1;"));
+        assert_eq!(node.ask("query SELECT count(*) FROM t WHERE body + 0 = rowid;"), format!("[[{rows}]]"));
         (node, format!("| {verb} | {created} | {started} |"))
     };
 
@@ -69,7 +69,7 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     node.ask(&format!("add 2 {second}"));
     // A recovery reads the whole log, so this fills it nearly up to the next compaction.
     for row in rows + 1..=rows + tail {
-        node.ask(&format!("once 1 {} 0 INSERT INTO t VALUES ('{}{row}')", row - rows, "0".repeat(100_000)));
+        node.ask(&format!("once 1 {} 0 INSERT INTO t VALUES ('{}{row}');", row - rows, "0".repeat(100_000)));
     }
     drop((node, lost));
     fs::remove_dir_all(directory.join("lost")).unwrap();

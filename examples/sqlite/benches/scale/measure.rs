@@ -38,7 +38,7 @@ pub(crate) fn run(directory: TempDir, memory_mb: u64, size_mb: u64, duration: Du
     let memory_kib = cfg!(target_os = "linux").then_some(memory_mb * MB / 1024);
     let limit = memory_kib.map_or("no limit".to_owned(), |_| format!("a limit of {memory_mb} MB"));
     let mut cluster = Cluster::start(directory, memory_kib, Duration::from_secs(60 + size_mb));
-    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, version, body)");
+    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, version, body);");
     let fill = |_, serial| {
         format!(
             "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < {ROWS_PER_FILL}) \
@@ -48,7 +48,7 @@ pub(crate) fn run(directory: TempDir, memory_mb: u64, size_mb: u64, duration: Du
     let start = Instant::now();
     cluster.write(4, size_mb * MB / 1_000 / ROWS_PER_FILL, fill);
     let rows = cluster.finish(fill).iter().sum::<u64>() * ROWS_PER_FILL;
-    let count = "query SELECT max(id) FROM t";
+    let count = "query SELECT max(id) FROM t;";
     let check = |cluster: &Cluster, id| assert_eq!(cluster.ask(id, count), format!("[[{rows}]]"));
     (1..=3).for_each(|id| check(&cluster, id));
     let filled = start.elapsed();

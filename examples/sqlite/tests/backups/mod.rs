@@ -109,7 +109,7 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     assert!(!directory.join("new/raft").exists());
     open("restore 1 new backup").read();
     assert_fails(directory, full, "start 1 new 1=127.0.0.1:0", "too large");
-    assert_eq!(start("new").ask("query SELECT rowid, length(a) FROM t"), "[[7,4000000]]");
+    assert_eq!(start("new").ask("query SELECT rowid, length(a) FROM t;"), "[[7,4000000]]");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn the_files_of_an_imported_database_are_private() {
     run("import 1 data shop.db").read();
     let node = run(&format!("start 1 data 1={addr}"));
     node.read();
-    node.ask("execute INSERT INTO cards VALUES ('4111')");
+    node.ask("execute INSERT INTO cards VALUES ('4111');");
     for file in ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm"] {
         let metadata = directory.path().join("data").join(file).metadata().unwrap();
         assert_eq!(std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077, 0, "{file}");

@@ -183,7 +183,7 @@ impl Cluster {
         self.sent += 1;
         let id = *self.nodes.keys().nth(self.sent % self.nodes.len()).unwrap();
         let serial = self.clients[client].acknowledged + 1;
-        self.nodes[&id].send(&format!("once {} {serial} 0 {}", client + 1, sql(client, serial)));
+        self.nodes[&id].send(&format!("once {} {serial} 0 {};", client + 1, sql(client, serial)));
         self.clients[client].process = Some(self.nodes[&id].process.id());
     }
 

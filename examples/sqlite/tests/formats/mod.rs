@@ -26,9 +26,9 @@ fn the_data_of_each_release_opens() {
         for (request, response) in [
             ("ready", "the cluster can lose a node"),
             // The repeated write returns its stored output, and adds no row.
-            ("once 1 1 0 INSERT INTO t VALUES (1) RETURNING n", "client 1: [[1]]"),
-            ("execute INSERT INTO t VALUES (1101) RETURNING n", "[[1101]]"),
-            ("query SELECT count(*), count(DISTINCT n) FROM t", "[[1101,1101]]"),
+            ("once 1 1 0 INSERT INTO t VALUES (1) RETURNING n;", "client 1: [[1]]"),
+            ("execute INSERT INTO t VALUES (1101) RETURNING n;", "[[1101]]"),
+            ("query SELECT count(*), count(DISTINCT n) FROM t;", "[[1101,1101]]"),
         ] {
             writeln!(node.stdin.as_ref().unwrap(), "{request}").unwrap();
             assert_eq!(responses.next().unwrap().unwrap(), response, "{}", sample.display());

@@ -71,25 +71,25 @@ fn a_write_that_exhausts_the_memory_or_the_stack_never_enters_the_log() {
         // Only while running, and only with these rows.
         (format!("UPDATE v0 SET a = min(a{large})"), "out of memory"),
     ] {
-        assert_refused(&node, &format!("execute INSERT INTO v0 VALUES (5); {sql}"), cause);
+        assert_refused(&node, &format!("execute INSERT INTO v0 VALUES (5); {sql};"), cause);
     }
     drop(node);
     let node = single.start(250);
-    node.ask(&format!("once 1 2 0 INSERT INTO v0 SELECT 1{}", " + 0".repeat(900)));
-    assert_eq!(node.ask("execute SELECT a FROM v8"), "[[256]]");
+    node.ask(&format!("once 1 2 0 INSERT INTO v0 SELECT 1{};", " + 0".repeat(900)));
+    assert_eq!(node.ask("execute SELECT a FROM v8;"), "[[256]]");
 }
 
 #[test]
 fn a_retry_gets_its_result_although_it_would_fail_a_trial_now() {
     let single = Single::new();
     let node = single.start(250);
-    node.ask("once 1 1 0 CREATE TABLE t AS SELECT 0 AS a");
+    node.ask("once 1 1 0 CREATE TABLE t AS SELECT 0 AS a;");
     let sql = format!("UPDATE t SET a = min(15000000{}) RETURNING a", ", zeroblob(a) || 'x'".repeat(30));
     for _ in 0..2 {
-        assert_eq!(node.ask(&format!("once 1 2 0 {sql}")), "client 1: [[15000000]]");
+        assert_eq!(node.ask(&format!("once 1 2 0 {sql};")), "client 1: [[15000000]]");
     }
     for _ in 0..2 {
-        assert_refused(&node, &format!("once 1 3 0 {sql}"), "out of memory");
+        assert_refused(&node, &format!("once 1 3 0 {sql};"), "out of memory");
     }
 }
 
@@ -101,10 +101,10 @@ fn slow_steps_block_no_node_across_a_restart() {
     node.ask(
         "once 1 1 0 CREATE TABLE t AS WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 2000) \
          SELECT zeroblob(3000) AS a FROM n; CREATE TABLE u(a); \
-         CREATE TRIGGER r INSERT ON u BEGIN SELECT count(*) FROM t; END",
+         CREATE TRIGGER r INSERT ON u BEGIN SELECT count(*) FROM t; END;",
     );
-    let slow = "execute INSERT INTO u SELECT 1 FROM t, t AS other";
-    assert_eq!(node.ask("query SELECT count(*) FROM t"), "[[2000]]");
+    let slow = "execute INSERT INTO u SELECT 1 FROM t, t AS other;";
+    assert_eq!(node.ask("query SELECT count(*) FROM t;"), "[[2000]]");
     send(&node, slow);
     let db = Connection::open(single.directory.path().join("data/db.sqlite")).unwrap();
     db.busy_timeout(Duration::from_millis(500)).unwrap();
@@ -117,7 +117,7 @@ fn slow_steps_block_no_node_across_a_restart() {
     drop((node, db));
     let node = single.start(1);
     assert_refused(&node, slow, "no result within 1s");
-    assert_eq!(node.ask("execute SELECT count(*) FROM u"), "[[0]]");
+    assert_eq!(node.ask("execute SELECT count(*) FROM u;"), "[[0]]");
 }
 
 #[test]
@@ -131,11 +131,11 @@ fn writes_of_any_size_are_refused_before_the_disk_is_full() {
     let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("start 1 disk/data {member}"));
     let node = Terminal::open(terminal::command(directory.path(), &setup, &arguments));
     assert_eq!(node.read(), "node 1 is running");
-    node.ask("once 1 1 0 CREATE TABLE t(a)");
+    node.ask("once 1 1 0 CREATE TABLE t(a);");
     let insert = |mib: u32| {
         format!(
             "execute WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 256 * {mib}) \
-             INSERT INTO t SELECT zeroblob(4000) FROM n"
+             INSERT INTO t SELECT zeroblob(4000) FROM n;"
         )
     };
     assert_refused(&node, &insert(300), "more space");
@@ -148,6 +148,26 @@ fn writes_of_any_size_are_refused_before_the_disk_is_full() {
         };
         assert!((0..140).any(is_refused), "writes of {mib} MiB");
     }
-    node.ask("execute DELETE FROM t");
+    node.ask("execute DELETE FROM t;");
     node.ask(&insert(1));
+}
+
+#[test]
+fn a_line_that_is_incomplete_or_not_utf_8_gets_an_error_and_changes_nothing() {
+    let single = Single::new();
+    let node = single.start(250);
+    node.ask("\u{feff}once 1 1 0 CREATE TABLE t(a); INSERT INTO t VALUES (1), (2);\r");
+    for (line, response) in [
+        (&b"execute DELETE FROM t"[..], "error: nothing was executed"),
+        (b"  WHERE a = 1;", "error: unknown request"),
+        (b"once 1 2 0 UPDATE t SET a = 0 -- only one;", "client 1: error: nothing was executed"),
+        (b"query SELECT * FROM t", "error: nothing was executed"),
+        (b"execute INSERT INTO t VALUES ('Zo\xeb');", "error: invalid utf-8"),
+        (b"once 1 2 0 INSERT INTO t VALUES ('Zo\xeb');", "client 1: error: invalid utf-8"),
+    ] {
+        node.process.stdin.as_ref().unwrap().write_all(&[line, b"\n"].concat()).unwrap();
+        let found = node.read();
+        assert!(found.starts_with(response), "{}: {found}", line.escape_ascii());
+    }
+    assert_eq!(node.ask("query SELECT * FROM t;"), "[[1],[2]]");
 }

@@ -11,7 +11,7 @@
 mod tests;
 mod transport;
 
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -83,10 +83,17 @@ fn main() -> Result<()> {
     let listener = TcpListener::bind(settings.members.get(&id).ok_or("the id must be 1, 2 or 3")?)?;
     let ((transport, waker), (requests, clients)) = (Transport::new(listener)?, channel());
     std::thread::spawn(move || -> Option<()> {
-        for line in io::stdin().lines() {
-            let request = match line.ok()?.trim() {
-                "+1" => Request::write("+1", |count| println!("{count:?}")),
-                _ => Request::read(ReadMode::Quorum, |counter| println!("{counter:?}")),
+        for line in io::stdin().lock().split(b'\n') {
+            // Files from Windows may start with a byte order mark.
+            let request = match String::from_utf8(line.ok()?) {
+                Ok(line) if line.trim_start_matches('\u{feff}').trim() == "+1" => {
+                    Request::write("+1", |count| println!("{count:?}"))
+                }
+                Ok(_) => Request::read(ReadMode::Quorum, |counter| println!("{counter:?}")),
+                Err(error) => {
+                    println!("error: {error}");
+                    continue;
+                }
             };
             requests.send(Some(request)).ok().and(waker.wake().ok())?;
         }
