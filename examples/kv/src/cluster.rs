@@ -5,12 +5,14 @@
 //! ends, even if it was killed, the pipes close and the nodes stop.
 //!
 //! * [`layout`]: the contents of `cluster.json`
+//! * [`outlook`]: whether a majority is left
 //! * [`process`]: the process of a node
 //! * [`running`]: how commands find the cluster
 //! * [`supervisor`]: starts, stops and breaks the nodes
 //! * [`web`]: the page of the whole cluster
 
 mod layout;
+mod outlook;
 mod process;
 mod running;
 mod supervisor;
@@ -31,6 +33,9 @@ use layout::{Layout, NodeLayout};
 use process::Ended;
 pub(crate) use running::running;
 use supervisor::Supervisor;
+
+/// The pause between two requests for the status of each node.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the cluster and runs it until it is asked to stop.
 ///
@@ -82,8 +87,11 @@ impl Servers {
         nodes.iter().try_for_each(|node| self.supervisor.launch(node.id))?;
         tokio::select! {
             leader = timeout(options.start_timeout, wait_for_leader(client, &nodes)) => {
-                leader.map_err(|_| Exit::failed(format!("no leader was ready after {} s; see the nodes' log.jsonl", options.start_timeout.as_secs_f64())))
+                let (seconds, outlook) = (options.start_timeout.as_secs_f64(), self.supervisor.outlook());
+                let text = format!("no leader was ready after {seconds} s; see the nodes' log.jsonl");
+                leader.map_err(|_| Exit::failed(format!("{text}; {outlook}")))
             }
+            () = wait_for_loss(&self.supervisor) => Err(Exit::failed(self.supervisor.loss())),
             Some(end) = self.endings.recv() => {
                 self.supervisor.ended(&end);
                 Err(Exit::failed(format!("node {} {} while the cluster started", end.id, describe(end.status))))
@@ -113,6 +121,14 @@ async fn supervise(options: &ClusterOptions) -> Result<(), Exit> {
         return Err(exit);
     }
     let is_found = running::announce(&options.data_dir).unwrap_or(false);
+    supervisor.refresh().await;
+    let refreshed = supervisor.clone();
+    crate::task::spawn(async move {
+        loop {
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+            refreshed.refresh().await;
+        }
+    });
     print_usage(options, &supervisor, leader, is_found);
     loop {
         tokio::select! {
@@ -143,6 +159,15 @@ async fn wait_for_leader(client: &Client, nodes: &[NodeLayout]) -> u64 {
             }
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns once too many nodes turn out to have an empty data directory. Unlike a node of a new cluster, such
+/// a node knows no members.
+async fn wait_for_loss(supervisor: &Supervisor) {
+    while !outlook::is_lost(&supervisor.watched(), |status| status.conf_state.voters.is_empty()) {
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        supervisor.refresh().await;
     }
 }
 
@@ -202,13 +227,7 @@ fn print_usage(options: &ClusterOptions, supervisor: &Supervisor, leader: u64, i
 
 /// Reports a node that ended, and how to restart it.
 fn report_end(supervisor: &Supervisor, end: &Ended) {
-    let (left, all) = supervisor.running();
-    let serves = if left > all / 2 {
-        "still a majority, so the cluster keeps serving"
-    } else {
-        "no majority, so nothing can be written until it is back"
-    };
-    say!("\nraft-kv: node {} {}; {left} of {all} are left: {serves}", end.id, describe(end.status));
+    say!("\nraft-kv: node {} {}; {}", end.id, describe(end.status), supervisor.outlook());
     let arguments: Vec<String> =
         supervisor.arguments(end.id).iter().map(|argument| quoted(argument)).collect();
     if !arguments.is_empty() {

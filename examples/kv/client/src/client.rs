@@ -308,12 +308,14 @@ impl Client {
                     Ok(answer) if answer.status == 200 || answer.error().contains("already") => {
                         return Ok(answer);
                     }
-                    answer => last = answer.map_or_else(|why| why.to_string(), |answer| answer.describe()),
+                    Ok(answer) if answer.error().is_empty() => last = answer.describe(),
+                    Ok(answer) => last = answer.error(),
+                    Err(why) => last = why.to_string(),
                 }
             }
             sleep(Duration::from_millis(100)).await;
         }
-        Err(format!("{} isn't carried out: {last}", ask.describe()))
+        Err(last)
     }
 }
 

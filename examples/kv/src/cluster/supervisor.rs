@@ -8,19 +8,21 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use raft_kv_client::client::{Answer, Client};
+use futures_util::future::join_all;
+use raft_kv_client::client::{self, Answer, Client};
 use raft_page::collector::Watched;
-use raft_page::view::{Event, EventKind, NodeState};
+use raft_page::view::{Event, EventKind, NodeState, Status};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::timeout_at;
 
 use super::layout::{Layout, NodeLayout};
+use super::outlook;
 use super::process::{Ask, Ended, Process, STOP};
-use crate::Exit;
 use crate::faults::{Action, Fault, Line, Links, Order};
 use crate::options::ClusterOptions;
+use crate::{Exit, say};
 
 /// Timeout for a membership change. A new node must first catch up.
 const CHANGE: Duration = Duration::from_secs(30);
@@ -31,6 +33,8 @@ struct Server {
     /// The last process. It may have ended.
     process: Option<Process>,
     state: NodeState,
+    /// The last known status, which remains while the process is down.
+    status: Option<Status>,
 }
 
 struct State {
@@ -109,8 +113,41 @@ impl Supervisor {
             id: server.layout.id,
             addr: Some(server.layout.http.to_string()),
             state: Some(server.state),
+            status: server.status.clone(),
         };
         self.state().servers.values().map(watched).collect()
+    }
+
+    /// Asks the running servers for their status.
+    pub(super) async fn refresh(&self) {
+        let refresh = async |(node, pid): (NodeLayout, u32)| {
+            // The data may be erased while the response is in flight.
+            let runs = |server: &Server| {
+                server.state == NodeState::Running && server.process.as_ref().is_some_and(|it| it.pid == pid)
+            };
+            self.state().servers.get(&node.id).is_some_and(runs).then_some(())?;
+            let response = self.client.send(node.http, &client::Ask::get("/status").within(1_000)).await;
+            let status = serde_json::from_slice(&response.ok().filter(|it| it.status == 200)?.body).ok()?;
+            self.state().servers.get_mut(&node.id).filter(|server| runs(server))?.status = Some(status);
+            Some(())
+        };
+        join_all(self.nodes().into_iter().map(refresh)).await;
+    }
+
+    /// Says how many nodes are left, or that the cluster has stopped for good.
+    pub(super) fn outlook(&self) -> String {
+        let nodes = self.watched();
+        if outlook::is_lost(&nodes, outlook::lacks_data) { self.loss() } else { outlook::describe(&nodes) }
+    }
+
+    /// Says that the cluster has stopped for good, and what to do.
+    pub(super) fn loss(&self) -> String {
+        format!(
+            "the cluster has stopped for good, because too many disks are erased. To start afresh, run it \
+             with another --data-dir, or delete {} once it has ended. `raft-kv recover` keeps the data that \
+             is left",
+            self.options.data_dir.display()
+        )
     }
 
     /// Returns the events of which the nodes know nothing.
@@ -255,6 +292,7 @@ impl Supervisor {
         };
         let state = self.state().servers.get(&id).map(|server| server.state);
         let state = state.ok_or_else(|| Refused::Invalid(format!("there is no node {id}")))?;
+        self.refresh().await;
         match (action, state) {
             (Action::Kill, NodeState::Running | NodeState::Paused) => {
                 self.kill(id).await;
@@ -339,9 +377,20 @@ impl Supervisor {
         if self.running().1 == 1 {
             return Err(Refused::Failed("the only node can't lose its data and come back".to_owned()));
         }
+        let mut was_down = false;
+        // The report of the process's end must already take the loss into account.
+        self.state().servers.entry(id).and_modify(|server| {
+            was_down = matches!(server.state, NodeState::Stopped | NodeState::Wiped);
+            let (role, standing) = ("follower".to_owned(), "blank".to_owned());
+            server.status = Some(Status { id, role, standing, ..Status::default() });
+            server.state = NodeState::Stopped;
+        });
         self.kill(id).await;
         self.delete_data(id)?;
         self.set_state(id, NodeState::Wiped);
+        if was_down {
+            say!("\nraft-kv: node {id} has lost its data; {}", self.outlook());
+        }
         Ok(format!("killed node {id} and deleted its data"))
     }
 
@@ -406,7 +455,7 @@ impl Supervisor {
 
 impl Server {
     fn new(layout: NodeLayout) -> Server {
-        Server { layout, process: None, state: NodeState::Stopped }
+        Server { layout, process: None, state: NodeState::Stopped, status: None }
     }
 }
 

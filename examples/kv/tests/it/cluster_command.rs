@@ -177,6 +177,35 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
 }
 
 #[test]
+fn it_says_that_two_erased_disks_stop_the_cluster_for_good() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::start(dir.path());
+    let page = command.page();
+    let inject = |action: &str, node: u64| {
+        let body = format!(r#"{{"do": "{action}", "node": {node}}}"#);
+        let json = [("content-type", "application/json")];
+        assert_eq!(request(page, "POST", "/faults", &json, body.as_bytes()).unwrap().status, 200);
+    };
+    wait_until("all nodes have the data", || {
+        request(page, "GET", "/cluster/health", &[], b"").unwrap().text().contains(r#""tolerance": 1"#)
+    });
+    inject("wipe", 1);
+    assert!(command.wait_for_line("node 1 was killed").ends_with("2 of 3 are left: still a majority"));
+    inject("wipe", 2);
+    let line = command.wait_for_line("node 2 was killed");
+    assert!(line.contains("stopped for good") && line.contains(dir.path().to_str().unwrap()), "{line}");
+    inject("restart", 1);
+    inject("restart", 2);
+    inject("kill", 3);
+    assert!(command.wait_for_line("node 3 was killed").contains("stopped for good"));
+    inject("wipe", 3);
+    assert!(command.wait_for_line("node 3 has lost its data").contains("stopped for good"));
+    inject("wipe", 1);
+    drop(command);
+    program().args(["cluster", "--data-dir"]).arg(dir.path()).reports(1, "stopped for good");
+}
+
+#[test]
 fn commands_find_it_whichever_nodes_are_down() {
     let dir = tempfile::tempdir().unwrap();
     let [home, first, second] = ["home", "first", "second"].map(|name| dir.path().join(name));

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use raft_status::Status;
+
 use crate::report::{Report, Sent};
 use crate::view::{Event, EventKind, Frame, Message, Node, NodeState, Writes, event_of, events_between};
 
@@ -30,6 +32,8 @@ pub struct Watched {
     pub addr: Option<String>,
     /// Its state, if that is known for certain.
     pub state: Option<NodeState>,
+    /// Its last known status, if the source keeps that. A node that is down can't report it.
+    pub status: Option<Status>,
 }
 
 /// The latest report of a node.
@@ -146,7 +150,7 @@ impl Collector {
     pub fn frame(&mut self, watched: &[Watched], now: f64) -> Frame {
         self.nodes.retain(|id, _| watched.iter().any(|watched| watched.id == *id));
         let mut frame = Frame { at: round(now), ..Frame::default() };
-        for Watched { id, state, .. } in watched {
+        for Watched { id, state, status, .. } in watched {
             let known = self.nodes.entry(*id).or_default();
             let responds = known.own_time > 0.0 && now - known.reported < SILENT;
             known.node.status.id = *id;
@@ -160,6 +164,12 @@ impl Collector {
                 _ if responds => NodeState::Running,
                 _ => NodeState::Unreachable,
             };
+            // The reports of an erased node describe data that is gone.
+            if let Some(status) = status
+                && (known.own_time == 0.0 || known.node.state == NodeState::Wiped)
+            {
+                known.node.status = status.clone();
+            }
             if let Some(shown) = &known.shown {
                 self.events.extend(events_between(shown, &known.node, now));
             }
@@ -217,8 +227,6 @@ fn add(sum: Option<Writes>, more: Writes) -> Writes {
 
 #[cfg(test)]
 mod tests {
-    use raft_status::Status;
-
     use super::*;
 
     fn report(id: u64, now: f64) -> Report {
@@ -327,6 +335,20 @@ mod tests {
         let frame = collector.frame(&watched(&[1]), 5.0);
         assert_eq!(states(&frame), [NodeState::Unreachable]);
         assert_eq!(frame.nodes[0].status.term, 1, "the last known status remains");
+    }
+
+    #[test]
+    fn the_source_knows_the_status_of_a_node_that_has_not_reported_or_is_erased() {
+        let (mut collector, mut nodes) = (Collector::default(), watched(&[1, 2]));
+        for node in &mut nodes {
+            node.state = Some(NodeState::Stopped);
+            node.status = Some(Status { term: 7, ..report(node.id, 0.0).status });
+        }
+        collector.report(&report(1, 1.0), 1.0);
+        let terms = |frame: Frame| frame.nodes.iter().map(|node| node.status.term).collect::<Vec<_>>();
+        assert_eq!(terms(collector.frame(&nodes, 1.0)), [1, 7]);
+        nodes[0].state = Some(NodeState::Wiped);
+        assert_eq!(terms(collector.frame(&nodes, 1.1)), [7, 7]);
     }
 
     #[test]

@@ -29,7 +29,7 @@
 mod describe;
 mod events;
 
-use raft_status::Status;
+pub use raft_status::Status;
 use serde::{Deserialize, Serialize};
 
 pub use events::{event_of, events_between};
@@ -137,6 +137,8 @@ pub enum EventKind {
     Crash,
     /// A client's write.
     Write,
+    /// An intervention in the lab can't be carried out.
+    Refusal,
 }
 
 /// The clients' writes in the last second.

@@ -335,7 +335,7 @@ impl Servers {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let addr = self.addr(id);
         let answer = self.http.insist(|| vec![addr], method, target, &body, PATIENCE).await;
-        answer.map(drop).map_err(Exit::Failed)
+        answer.map(drop).map_err(|why| Exit::failed(format!("{target} {body} isn't carried out: {why}")))
     }
 
     /// Waits until the cluster accepts writes again, and then until every server has all data. Returns how

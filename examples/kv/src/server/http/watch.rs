@@ -21,7 +21,7 @@ pub(super) async fn cluster(State(api): Shared, headers: HeaderMap) -> Response 
     let nodes = move || {
         let own = Watched { id: watched.settings.id.get(), ..Watched::default() };
         let links = watched.node.links().into_iter().filter(|link| link.member || link.connected);
-        let others = links.map(|link| Watched { id: link.id, addr: link.service_addr, state: None });
+        let others = links.map(|link| Watched { id: link.id, addr: link.service_addr, ..Watched::default() });
         others.chain([own]).collect()
     };
     let response = watch::events(Source {

@@ -19,8 +19,11 @@ pub fn events_between(before: &Node, after: &Node, at: f64) -> Vec<Event> {
         add(kind, state_text(after.state).to_owned());
     }
     let (old, new) = (&before.status, &after.status);
-    // A node that has just been discovered has no past.
-    if old.role.is_empty() || new.role.is_empty() {
+    // A node that has just been discovered has no past, and one that is down does nothing.
+    if old.role.is_empty()
+        || new.role.is_empty()
+        || matches!(after.state, NodeState::Stopped | NodeState::Wiped)
+    {
         return events;
     }
     if (&old.role, old.term) != (&new.role, new.term)
