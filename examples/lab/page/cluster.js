@@ -25,10 +25,15 @@ export function isCut(faults, from, to) {
     && (fault.from == null || fault.from === from) && (fault.to == null || fault.to === to));
 }
 
+/** Returns whether messages pass between two nodes, in both directions. */
+export const areLinked = (faults, a, b) => a === b || (!isCut(faults, a, b) && !isCut(faults, b, a));
+
 /**
  * Tells whether the cluster can work: the groups of voters, all voters, those that run and can talk to each
- * other, those of them that lost their memory, how many must agree, how many more may fail, whether it has
- * stopped for good, and whether no node has any data. In a joint configuration the weaker group counts.
+ * other, those of them that lost their memory, how many must agree, by how many they exceed that, whether it
+ * has stopped for good, and whether no node has any data. In a joint configuration the weaker group counts.
+ *
+ * Only the cluster's health tells how many failures it survives.
  */
 export function standing(frame, faults = []) {
   const members = membersOf(frame);
@@ -37,7 +42,6 @@ export function standing(frame, faults = []) {
     || ['blank', 'catching up'].includes(nodeOf(frame, id)?.standing);
   const isNew = frame.nodes.every((node) => !node.commit);
   const runs = (id) => nodeOf(frame, id)?.state === 'running';
-  const talk = (a, b) => a === b || (!isCut(faults, a, b) && !isCut(faults, b, a));
   const all = [...new Set(groups.flat())].sort((a, b) => a - b);
   const spareOf = (present) => {
     const remember = present.filter((id) => !hasForgotten(id));
@@ -50,13 +54,14 @@ export function standing(frame, faults = []) {
   };
   let best = { present: [], spare: -Infinity };
   for (const center of all.filter(runs)) {
-    const present = all.filter((id) => runs(id) && talk(center, id));
+    const present = all.filter((id) => runs(id) && areLinked(faults, center, id));
     if (spareOf(present) > best.spare) best = { present, spare: spareOf(present) };
   }
   const [group = []] = groups;
   return {
     groups,
     voters: all,
+    running: all.filter(runs),
     present: best.present,
     forgetful: best.present.filter(hasForgotten),
     needed: majority(group),
@@ -66,18 +71,6 @@ export function standing(frame, faults = []) {
     isEmpty: !groups.length && frame.nodes.length > 0 && frame.nodes.every((node) => hasForgotten(node.id)),
     leader: leaderOf(frame),
   };
-}
-
-/**
- * Returns the voters that run but aren't healthy, if they leave fewer to spare than `now`, the standing, shows.
- * Ignores the view of a node that can't reach those voters.
- */
-export function unhealthy(now, health) {
-  if (!health || (health.tolerance ?? -1) >= now.spare) return [];
-  const present = health.members.filter(({ id }) => now.present.includes(id));
-  const isSilent = ({ problems }) => problems[0]?.kind === 'unreachable';
-  if (health.tolerance == null && present.some(isSilent)) return [];
-  return present.filter(({ problems }) => problems.some((problem) => problem.is_fault)).map(({ id }) => id);
 }
 
 /** Returns the term of the entry at an index, from the runs of equal terms. */

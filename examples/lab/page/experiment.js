@@ -7,16 +7,33 @@ import { t } from './words.js';
 const STEPS = ['write', 'stop', 'more', 'break', 'fail', 'heal'];
 
 export class Experiment {
-  at = 0;
+  /** The moment at which each step was done. In the lab, the reader can return to an earlier one. */
+  moments = [];
   busy = false;
 
   /** `act(action)` does something to the cluster and returns its result. */
-  constructor(act, onChange) {
-    Object.assign(this, { act, onChange });
+  constructor(source, act, onChange) {
+    Object.assign(this, { source, act, onChange });
+  }
+
+  /** The number of steps that are done at the moment that is shown. */
+  get at() {
+    const next = this.moments.findIndex((moment) => moment > this.source.moment);
+    return next < 0 ? this.moments.length : next;
+  }
+
+  /** Notes that the steps before this one are done now. */
+  reach(place) {
+    for (let step = this.at; step < place; step += 1) this.moments[step] = this.source.moment;
+  }
+
+  /** Forgets the later steps, because the run takes another path. */
+  forgetFuture() {
+    this.moments.length = this.at;
   }
 
   restart() {
-    Object.assign(this, { at: 0, busy: false, spare: undefined });
+    Object.assign(this, { moments: [], busy: false, spare: undefined });
     this.onChange();
   }
 
@@ -35,13 +52,14 @@ export class Experiment {
       break: !now.works,
       heal: now.present.length === now.voters.length && now.leader,
     }[STEPS[this.at]];
-    if (reached) this.at += 1;
+    if (reached) this.reach(this.at + 1);
     // Without a spare node, the first one to stop already breaks the cluster.
-    if (STEPS[this.at] === 'stop' && this.spare === 0) this.at = STEPS.indexOf('break');
+    if (STEPS[this.at] === 'stop' && this.spare === 0) this.reach(STEPS.indexOf('break'));
     return now;
   }
 
-  async run(step, now, source) {
+  async run(step, now) {
+    const { source } = this;
     const { frame } = source;
     // The latest link may have had a mistake.
     if (!frame) return;
@@ -58,7 +76,7 @@ export class Experiment {
     } else {
       const { outcome } = await this.act({ do: 'write', key: 'greeting', value: `hello-${this.at + 1}` });
       const isExpected = (outcome === 'done') === (step !== 'fail');
-      if (isExpected && STEPS[this.at] === step) this.at += 1;
+      if (isExpected && STEPS[this.at] === step) this.reach(this.at + 1);
     }
     // In the lab, time may stand still.
     source.playing = true;
@@ -66,8 +84,8 @@ export class Experiment {
     this.onChange();
   }
 
-  render(source) {
-    const { frame, faults, allowed, kind } = source;
+  render() {
+    const { frame, faults, allowed, kind } = this.source;
     const now = this.observe(frame, faults);
     const [n, needed] = [now.voters.length, Math.floor(now.voters.length / 2) + 1];
     const spare = n - needed;
@@ -83,7 +101,7 @@ export class Experiment {
         return [title, h('p', {}, t('tryForbidden')), h('pre', {}, 'raft-kv cluster')];
       }
       if (isBroken) {
-        const heal = () => this.run('heal', now, source);
+        const heal = () => this.run('heal', now);
         const button = h('button', { type: 'button', class: 'primary', disabled: this.busy, 'data-step': 'first', onclick: heal }, t('try.heal.do'));
         return [title, h('p', {}, t('try.first')), button];
       }
@@ -94,7 +112,7 @@ export class Experiment {
         const what = h('span', { class: 'what' }, t(`try.${step}`, n, needed, spare));
         const button = isNow && h('button', {
           type: 'button', class: 'primary', disabled: this.busy, 'data-key': 'step', 'data-step': step,
-          onclick: () => this.run(step, now, source),
+          onclick: () => this.run(step, now),
         }, this.busy && ['write', 'more', 'fail'].includes(step) ? t('writing') : t(`try.${step}.do`, this.victim(now)));
         const why = isDone && h('p', { class: 'why' }, t(`try.${step}.done`, n, needed, spare));
         return h('li', { class: isDone ? 'done' : isNow ? 'now' : 'later', 'aria-current': isNow && 'step' }, what, button, why);

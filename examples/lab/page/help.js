@@ -42,7 +42,7 @@ export function toggleHelp() {
     dialog.close();
     return;
   }
-  const keys = [['1 … 9', 'node'], ['w', 'write'], ['s', 'stop'], ['Space', 'play'], ['← →', 'step'], ['Page ↓ ↑', 'tour'],
+  const keys = [['1 … 9', 'node'], ['w', 'write'], ['s', 'stop'], [t('spaceKey'), 'play'], ['← →', 'step'], ['Page ↓ ↑', 'tour'],
     ['l', 'language'], ['t', 'theme'], ['?', 'help']];
   dialog.setAttribute('aria-label', t('help'));
   dialog.replaceChildren(

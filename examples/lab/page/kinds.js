@@ -27,7 +27,8 @@ export function lookOf(message) {
   const isReply = /Reply$|^(Answer|Refusal)$/.test(message.kind);
   const name = { Request: 'Propose', Answer: 'Propose', Refusal: 'Propose' }[message.kind] ?? message.kind.replace(/Reply$/, '');
   const base = KINDS.find(({ kind }) => kind === name) ?? other;
-  const refuses = message.kind === 'Refusal' || /^(refused|rejected|acknowledged entries are lost|needs)/.test(message.text);
+  const refuses = message.kind === 'Refusal'
+    || (message.kind !== 'Answer' && /^(refused|rejected|acknowledged entries are lost|needs)/.test(message.text));
   const letter = isReply ? (refuses ? '✗' : '✓') : base.letter;
   return { path: SHAPES[base.shape], letter, isReply, refuses, word: base.word };
 }

@@ -1,10 +1,10 @@
 // The lab's own controls: its player, options, the lists of tours and actions, and the link to a moment.
 
-import { byId, fill, h, text } from './dom.js';
+import { byId, fill, h } from './dom.js';
 import { Player } from './player.js';
 import { format } from './run.js';
 import { Stage } from './stage.js';
-import { current, sayOption, t } from './words.js';
+import { current, say, sayOption, t } from './words.js';
 
 const get = async (path) => {
   const response = await fetch(path);
@@ -24,8 +24,9 @@ export class LabPanel {
   options = [];
   details = null;
 
-  constructor(lab, act, onChange) {
-    Object.assign(this, { lab, act, onChange, player: new Player(lab, () => this.share()), stage: new Stage(lab, onChange) });
+  /** `tell(words)` shows the message that `words()` returns. */
+  constructor(lab, act, onChange, tell) {
+    Object.assign(this, { lab, act, onChange, tell, player: new Player(lab, () => this.share()), stage: new Stage(lab, onChange) });
     window.addEventListener('popstate', () => this.openAddress());
   }
 
@@ -58,13 +59,13 @@ export class LabPanel {
   /** Records a new path in the browser's history, so that its back button returns to the old one. */
   branched(dropped) {
     history.pushState(null, '', this.address());
-    if (dropped) text(byId('result'), t('otherPath', dropped));
+    if (dropped) this.tell(() => t('otherPath', dropped));
   }
 
   async share() {
     history.replaceState(null, '', `${this.address()}@${this.lab.moment}`);
     const isCopied = await navigator.clipboard?.writeText(location.href).then(() => true, () => false);
-    text(byId('result'), t(isCopied ? 'shared' : 'sharePrompt'));
+    this.tell(() => t(isCopied ? 'shared' : 'sharePrompt'));
   }
 
   /** Opens another run. If it has actions, shows this moment again, so that both runs can be compared. */
@@ -114,7 +115,7 @@ export class LabPanel {
         type: 'button', 'data-do': name, onclick: () => this.act({ do: name }),
       }, t(name)));
       const list = actions.map(({ at, what }) => h('li', {},
-        h('button', { type: 'button', class: 'plain', onclick: () => this.lab.seek(at) }, `${t('seconds', at / 1000)}  ${what}`)));
+        h('button', { type: 'button', class: 'plain', onclick: () => this.lab.seek(at) }, `${t('seconds', at / 1000)}  `, h('code', {}, what))));
       const fields = this.options.map(({ name, type, default: usual, min, max, help }) => {
         const value = chosen.get(name) ?? usual;
         const input = type === 'switch'
@@ -144,12 +145,14 @@ export class LabPanel {
   renderDetails() {
     const { details } = this;
     fill(byId('node-details'), JSON.stringify([current(), details]), () => details && [
+      h('h3', {}, t('values')),
+      h('ul', { class: 'values' }, Object.entries(details.values).map(([key, value]) => h('li', {}, t('read.done', key, value)))),
       h('h3', {}, t('entries')),
-      h('ol', { class: 'entries' }, details.entries.map(({ index, term, text: words }) => h('li', {}, `${index} · ${t('term', term)} · ${words}`))),
+      h('ol', { class: 'entries' }, details.entries.map(({ index, term, text: words }) => h('li', {}, `${index} · ${t('term', term)} · ${say(words)}`))),
       h('h3', {}, t('ready')),
       (details.readies ?? []).slice(0, 2).map(({ number, at, fields }) => h('div', { class: 'ready' },
         h('p', { class: 'hint' }, `${number} · ${t('moment', at)}`),
-        h('dl', {}, fields.flatMap(({ name, lines }) => [h('dt', {}, h('code', {}, name)), lines.map((line) => h('dd', {}, line))])))),
+        h('dl', {}, fields.flatMap(({ name, lines }) => [h('dt', {}, h('code', {}, name)), lines.map((line) => h('dd', {}, say(line)))])))),
     ]);
   }
 }

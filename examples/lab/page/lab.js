@@ -2,6 +2,7 @@
 // the start of the run, so that going back costs nothing. All times are in milliseconds of the simulation.
 
 import { leaderOf, standing } from './cluster.js';
+import { simulatedHealth } from './health.js';
 import { actionsOf, branch, faultsAt, format, parse } from './run.js';
 import { t } from './words.js';
 
@@ -14,6 +15,8 @@ const LONGEST = 300000;
 /** The pauses between two requests while the server doesn't answer. */
 const SHORTEST_PAUSE = 500;
 const LONGEST_PAUSE = 8000;
+/** The actions that need a majority, and only begin at once. */
+const GRADUAL = ['transfer', 'add', 'remove', 'replace'];
 
 export class Lab {
   kind = 'lab';
@@ -45,6 +48,11 @@ export class Lab {
   /** Returns whether the run can be changed. A recorded run of the simulator can't. */
   get allowed() {
     return !this.run.options.startsWith('simulate=');
+  }
+
+  /** The health of the cluster at this moment. */
+  get health() {
+    return this.frame && simulatedHealth(this.frame, this.faults);
   }
 
   /** Whether clients send requests in this run. */
@@ -242,28 +250,54 @@ export class Lab {
     return new Promise((resolve) => { this.waiting.push({ look, resolve }); });
   }
 
-  /** Does something to the cluster, now. For a write, waits for a leader, and returns the outcome. */
+  /** Returns the frame of exactly this time, if anything happens then. */
+  frameAt(at) {
+    return this.frames.findLast((frame) => Math.round(frame.at * 1000) === at);
+  }
+
+  /** Does something to the cluster, now. A client's request waits for a leader, and then for its outcome. */
   async act(action) {
-    const refused = () => ({ ok: false, outcome: 'none', text: this.error ?? t('disconnected') });
+    const refused = (text = this.error ?? 'another run was opened') => ({ ok: false, outcome: 'none', text });
     if (!this.frame) return refused();
-    const isDecided = () => leaderOf(this.frame) || !standing(this.frame, this.faults).works;
-    if (action.do === 'write' && !await this.watch(isDecided)) return refused();
+    const [isRequest, isGradual] = [['write', 'read'].includes(action.do), GRADUAL.includes(action.do)];
+    const works = () => standing(this.frame, this.faults).works;
+    if (isGradual && !works()) return refused('no majority of the voters is available');
+    if (isRequest && !await this.watch(() => leaderOf(this.frame) || !works())) return refused();
     const at = Math.ceil(this.at / FRAME) * FRAME;
-    const { opened } = this;
-    const { run, dropped } = branch(this.run, at, actionsOf(action, this.frame.nodes.map(({ id }) => id)));
+    const refusals = () => this.frameAt(at)?.events.filter((event) => event.kind === 'refusal' && event.at === at / 1000) ?? [];
+    const [earlier, { opened, run: before }] = [refusals().length, this];
+    const { run, dropped } = branch(before, at, actionsOf(action, this.frame.nodes.map(({ id }) => id)));
+    await this.replay(run, at);
+    if (opened !== this.opened) return refused();
+    if (this.error && this.end <= at) {
+      // The server can't replay this action, so the run goes on without it.
+      const { error } = this;
+      await this.replay(before, at);
+      return refused(error.replace(/^character \d+, `.*?`: /, ''));
+    }
+    this.onRun(dropped);
+    const refusal = refusals()[earlier];
+    if (refusal) return refused(refusal.text.replace(/^(?:write|read) .*: refused \((.*)\)$/, '$1'));
+    return isRequest ? this.outcome(at) : { ok: true, isGradual };
+  }
+
+  /** Continues with another run, which differs from this time on. */
+  async replay(run, at) {
     this.run = run;
     this.forget(at);
     await this.seek(at);
-    if (opened !== this.opened) return refused();
-    this.onRun(dropped);
-    if (this.error && this.end <= at) return refused();
-    if (action.do !== 'write') return { ok: true };
-    const [request] = actionsOf(action, []).map((words) => words.replace('write=', 'write ').replace(',', '='));
-    const event = await this.watch(() => this.events.find((one) => one.at * 1000 >= at && one.text.startsWith(`${request}: `)));
-    const words = event?.text ?? '';
-    const outcome = words.includes(': done') ? 'done' : words.includes(': refused') ? 'none' : 'unknown';
-    const index = /entry (\d+)/.exec(words)?.[1];
-    return { ok: outcome === 'done', outcome, index, ms: event && Math.round(event.at * 1000 - at) };
+  }
+
+  /** Plays until the client's latest request of this time has an outcome. */
+  async outcome(at) {
+    const sent = this.frameAt(at)?.messages.filter((message) => message.kind === 'Request' && message.sent === at / 1000);
+    const start = `${sent?.sort((a, b) => a.id - b.id).at(-1)?.text}: `;
+    const event = await this.watch(() => this.events.find((one) => one.at >= at / 1000 && one.text.startsWith(start)));
+    const [, verdict, text = 'no answer arrived in time'] = /^(done|refused) \((.*)\)$/s.exec(event?.text.slice(start.length)) ?? [];
+    const outcome = { done: 'done', refused: 'none' }[verdict] ?? 'unknown';
+    const [, word] = /^(?:"(?:[^"\\]|\\.)*"|[^"=]+)=(.+)$/s.exec(text) ?? [];
+    const value = verdict === 'done' && word?.startsWith('"') ? JSON.parse(word) : word ?? null;
+    return { ok: outcome === 'done', outcome, text, value, index: /^entry (\d+)$/.exec(text)?.[1], ms: event && Math.round(event.at * 1000 - at) };
   }
 
   /** Tells those who watch what they see. */

@@ -1,6 +1,6 @@
 // The running cluster as a source: frames from `/watch`, actions through the HTTP API.
 
-import { isCut, leaderOf, nodeOf } from './cluster.js';
+import { isCut, leaderOf, membersOf, nodeOf } from './cluster.js';
 
 /** The least time that a message is shown, in seconds. Real ones are too quick to be seen. */
 const SHOWN = 0.55;
@@ -12,19 +12,28 @@ const QUIET = 15;
 /** Messages that a busy cluster always sends. */
 const ROUTINE = /^(AppendEntries|Heartbeat|Propose|ReadIndex)/;
 const KEPT = 300;
+/** The pauses between two requests for the health, in milliseconds. The short one applies without a majority. */
+const HEALTH_PAUSE = 1000;
+const SHORT_HEALTH_PAUSE = 250;
+const HEALTH_TIMEOUT = 5000;
+/** The longest value that is shown in full, in characters. */
+const LONGEST_VALUE = 1000;
+const UNANSWERED = 'the server doesn\'t respond';
 
 export class Live {
   kind = 'live';
   frame = null;
   events = [];
   faults = [];
-  /** The response to `GET /cluster/health`, if there is one. */
+  /** The response to `GET /cluster/health`, unless the cluster has changed since the request. */
   health = null;
   /** The leader and the writes a second, if there are too many for single messages. */
   stream = null;
   allowed = false;
   connected = false;
   needsToken = false;
+  /** A running cluster has no past to return to. */
+  moment = 0;
 
   /** `onFrame` is called after each change. */
   constructor(onFrame) {
@@ -43,6 +52,7 @@ export class Live {
 
   close() {
     this.stopped.abort();
+    this.outdated.abort();
   }
 
   /** Returns the time in seconds, on the clock of the source. */
@@ -86,11 +96,32 @@ export class Live {
 
   async pollHealth(signal) {
     while (!signal.aborted) {
-      await new Promise((resume) => { setTimeout(resume, 1000); });
+      this.outdated = new AbortController();
+      const outdated = this.outdated.signal;
+      const limit = setTimeout(() => this.outdated.abort(), HEALTH_TIMEOUT);
       const runs = this.connected && this.frame.nodes.some(({ state }) => state === 'running');
-      const asked = runs && !signal.aborted && this.request('/cluster/health', { signal: AbortSignal.timeout(3000) });
-      this.health = asked ? await asked.then((response) => (response.ok ? response.json() : null)).catch(() => null) : null;
+      const asked = runs && this.request('/cluster/health', { signal: outdated });
+      const health = asked ? await asked.then((response) => (response.ok ? response.json() : null)).catch(() => null) : null;
+      clearTimeout(limit);
+      this.health = outdated.aborted ? null : health;
+      this.onFrame();
+      if (outdated.aborted) continue;
+      await new Promise((resume) => {
+        outdated.addEventListener('abort', resume);
+        setTimeout(resume, health && health.tolerance == null ? SHORT_HEALTH_PAUSE : HEALTH_PAUSE);
+      });
     }
+  }
+
+  /** Asks for the health again at once if the nodes, the leader, the members or the faults have changed. */
+  expireHealth() {
+    if (!this.frame) return;
+    const leader = leaderOf(this.frame);
+    const states = this.frame.nodes.map(({ id, state }) => [id, state]);
+    const situation = JSON.stringify([states, leader?.id, leader?.term, membersOf(this.frame), this.faults]);
+    if (situation === this.situation) return;
+    Object.assign(this, { situation, health: null });
+    this.outdated.abort();
   }
 
   async read(reader) {
@@ -126,6 +157,7 @@ export class Live {
     this.events = [...this.events, ...frame.events].slice(-KEPT);
     this.frame = frame;
     this.connected = true;
+    this.expireHealth();
     this.onFrame();
   }
 
@@ -161,12 +193,16 @@ export class Live {
     if (!response?.ok) return;
     const { allowed, faults } = await response.json();
     Object.assign(this, { allowed, faults });
+    this.expireHealth();
     this.onFrame();
   }
 
-  /** Does something to the cluster. Returns `{ok, text}`, or for a write its outcome. */
+  /** Does something to the cluster. Returns `{ok, text}`, and the outcome of a write or the value of a read. */
   async act(action) {
+    // Browsers resolve these in a path, even if they are encoded.
+    if (['.', '..'].includes(action.key)) return { ok: false, outcome: 'none', text: 'a browser can\'t send this key' };
     if (action.do === 'write') return this.write(action);
+    if (action.do === 'read') return this.readValue(action);
     const isTransfer = action.do === 'transfer';
     const [path, body] = isTransfer ? ['/transfer', { to: action.node }] : ['/faults', action];
     const result = await this.send(path, { method: 'POST', body: JSON.stringify(body), headers: { 'content-type': 'application/json' } });
@@ -180,17 +216,25 @@ export class Live {
     const result = await this.send(`/kv/${encodeURIComponent(key)}`, { method: 'PUT', body: value, headers });
     const ms = Math.max(1, Math.round(performance.now() - started));
     const outcome = result.ok ? 'done' : result.outcome ?? 'unknown';
-    return { ...result, outcome, index: result.headers?.get('x-raft-index'), ms };
+    return { ...result, outcome, index: result.response?.headers.get('x-raft-index'), ms };
+  }
+
+  async readValue({ key }) {
+    const result = await this.send(`/kv/${encodeURIComponent(key)}`, { headers: { 'x-raft-timeout-ms': '3000' } });
+    if (result.status === 404) return { ok: true, value: null };
+    const value = await result.response?.text().catch(() => null);
+    if (value == null) return { ok: false, text: result.text ?? UNANSWERED };
+    return { ok: true, value: value.length > LONGEST_VALUE ? `${value.slice(0, LONGEST_VALUE)} …` : value };
   }
 
   async send(path, options) {
     try {
       const response = await this.request(path, options);
-      if (response.ok) return { ok: true, headers: response.headers };
+      if (response.ok) return { ok: true, response };
       const { error, outcome } = await response.json().catch(() => ({ error: response.statusText }));
-      return { ok: false, text: error, outcome };
-    } catch (error) {
-      return { ok: false, text: error.message };
+      return { ok: false, status: response.status, text: error, outcome: outcome ?? (response.status < 500 ? 'none' : 'unknown') };
+    } catch {
+      return { ok: false, text: UNANSWERED };
     }
   }
 }

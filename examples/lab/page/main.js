@@ -10,10 +10,10 @@ import { Lab } from './lab.js';
 import { LabPanel } from './lab-panel.js';
 import { Live } from './live.js';
 import { Logs } from './logs.js';
-import { renderMessage, renderNode } from './panel.js';
+import { LONGEST_DELAY, renderMessage, renderNode } from './panel.js';
 import { Scene } from './scene.js';
 import { renderTimeline } from './timeline.js';
-import { say, switchLanguage, t, translate } from './words.js';
+import { sayReason, switchLanguage, t, translate } from './words.js';
 
 const stillness = matchMedia('(prefers-reduced-motion: reduce)');
 const darkness = matchMedia('(prefers-color-scheme: dark)');
@@ -28,23 +28,54 @@ let tab = 'try';
 let isDue = true;
 const refresh = () => { isDue = true; };
 
-const source = isLab ? new Lab(refresh, (dropped) => lab.branched(dropped)) : new Live(refresh);
-const lab = isLab ? new LabPanel(source, act, refresh) : null;
+/** The latest result: a function that words it in the current language, its look, and its moment in the lab. */
+let result = null;
+let isAdding = false;
+
+const source = isLab ? new Lab(refresh, branched) : new Live(refresh);
+const lab = isLab ? new LabPanel(source, act, refresh, tell) : null;
 const scene = new Scene(byId('cluster'), { onNode: choose, onMessage: chooseMessage });
 const logs = new Logs(byId('bars'), choose);
-const experiment = new Experiment(act, refresh);
+const experiment = new Experiment(source, act, refresh);
+
+function tell(words, look = '') {
+  result = { words, look, moment: source.moment };
+  refresh();
+  return result;
+}
+
+function branched(dropped) {
+  lab.branched(dropped);
+  experiment.forgetFuture();
+}
+
+/** Says how an action went. */
+function describe(action, { ok, outcome, text: why, index, ms, value, isGradual }) {
+  if (action.do === 'write') return t(`write.${outcome}`, index, ms) + (outcome === 'none' ? ` ${t('because', sayReason(why))}` : '');
+  if (!ok) return t('failed', sayReason(why));
+  if (action.do === 'read') return value == null ? t('read.unset', action.key) : t('read.done', action.key, value);
+  return t(isGradual ? 'begun' : 'done');
+}
 
 /** Does something to the cluster, and says how it went. */
 async function act(action) {
-  const place = byId('result');
-  const isWrite = action.do === 'write';
-  text(place, isWrite ? t('writing') : '');
-  const result = await source.act(action);
-  const words = result.ok ? t('done') : t('failed', say(result.text));
-  if (isWrite || !place.textContent) text(place, isWrite ? t(`write.${result.outcome}`, result.index, result.ms) : words);
-  place.className = result.ok ? 'good' : 'bad';
+  const isRequest = ['write', 'read'].includes(action.do);
+  const waiting = tell(() => t(action.do === 'write' ? 'writing' : 'working'));
+  const isValid = action.do !== 'delay' || (Number.isInteger(action.ms) && action.ms >= 1 && action.ms <= LONGEST_DELAY);
+  const outcome = isValid ? await source.act(action)
+    : { ok: false, text: `a delay must be a whole number of milliseconds from 1 to ${LONGEST_DELAY}` };
+  // A later message is worth more than a plain success.
+  if (result === waiting || isRequest || !outcome.ok) tell(() => describe(action, outcome), outcome.ok ? 'good' : 'bad');
+  return outcome;
+}
+
+async function addNode(event) {
+  // The second click of a double click would add another node.
+  if (event.detail > 1) return;
+  isAdding = true;
+  await act({ do: 'add' });
+  isAdding = false;
   refresh();
-  return result;
 }
 
 function open(name) {
@@ -89,6 +120,7 @@ function render() {
     // They belong to the run before.
     ({ opened } = source);
     message = null;
+    result = null;
     experiment.restart();
   }
   renderSources();
@@ -97,7 +129,11 @@ function render() {
   renderTabs();
   const { frame, faults } = source;
   byId('token').hidden = !source.needsToken;
+  const shown = result?.moment <= source.moment ? result : null;
+  text(byId('result'), shown?.words() ?? '');
+  byId('result').className = shown?.look ?? '';
   byId('add').hidden = !source.allowed;
+  byId('add').disabled = isAdding;
   byId('write').hidden = isLab && !(frame && source.allowed);
   byId('heal').hidden = !faults.some(({ kind }) => kind === 'cut' || kind === 'delay');
   lab?.render(selected);
@@ -111,7 +147,7 @@ function render() {
   logs.update(frame, looked);
   renderNode(source, selected, act);
   renderMessage(source, message, act);
-  experiment.render(source);
+  experiment.render();
   renderTimeline(source);
 }
 
@@ -194,7 +230,11 @@ byId('tabs').addEventListener('keydown', (event) => {
 byId('language').addEventListener('click', changeLanguage);
 byId('theme').addEventListener('click', switchTheme);
 byId('help-button').addEventListener('click', toggleHelp);
-byId('add').addEventListener('click', () => act({ do: 'add' }));
+byId('add').addEventListener('click', addNode);
+byId('read').addEventListener('click', () => {
+  const { key } = byId('write').elements;
+  if (key.reportValidity()) act({ do: 'read', key: key.value });
+});
 byId('heal').addEventListener('click', () => act({ do: 'heal' }));
 byId('write').addEventListener('submit', (event) => {
   event.preventDefault();

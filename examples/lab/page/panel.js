@@ -3,7 +3,10 @@
 import { membersOf, nodeOf } from './cluster.js';
 import { byId, fill, h } from './dom.js';
 import { marked } from './glossary.js';
-import { say, t } from './words.js';
+import { say, sayProblem, sayReason, t } from './words.js';
+
+/** The longest delay of a link, in milliseconds. */
+export const LONGEST_DELAY = 10000;
 
 /** Returns the actions that make sense for a node in this state. */
 function actionsFor(node, frame) {
@@ -21,13 +24,13 @@ function actionsFor(node, frame) {
 
 function question(key, answer) {
   if (!answer) return null;
-  const words = say(answer);
+  const words = sayReason(answer);
   return [h('dt', {}, t(key)), h('dd', {}, words[0].toUpperCase() + words.slice(1) + (/[.。]$/.test(words) ? '' : t('end')))];
 }
 
 function peers(node) {
   if (!node.progress?.length) return null;
-  const rows = node.progress.map((peer) => h('tr', { title: say(peer.why_paused) },
+  const rows = node.progress.map((peer) => h('tr', { title: sayReason(peer.why_paused) },
     h('th', { scope: 'row' }, peer.id), h('td', {}, peer.match), h('td', {}, peer.next), h('td', {}, t(`peer.${peer.state}`))));
   return h('table', {}, h('caption', {}, t('peers')),
     h('thead', {}, h('tr', {}, ['peer', 'match', 'next', 'peerState'].map((key) => h('th', { scope: 'col' }, marked(t(key)))))),
@@ -42,7 +45,7 @@ function links(node, frame, act) {
   const others = frame.nodes.filter(({ id }) => id !== node.id);
   const other = h('select', { 'aria-label': t('otherNode'), 'data-key': 'other' },
     option('', t('everyNode')), others.map(({ id }) => option(id, t('node', id))));
-  const ms = h('input', { type: 'number', min: 0, max: 10000, value: 300, 'aria-label': t('delayBy'), 'data-key': 'ms' });
+  const ms = h('input', { type: 'number', min: 1, max: LONGEST_DELAY, value: 300, 'aria-label': t('delayBy'), 'data-key': 'ms' });
   const run = async (what) => {
     const peer = other.value ? Number(other.value) : undefined;
     const more = what === 'delay' ? { ms: Number(ms.value) } : {};
@@ -51,7 +54,7 @@ function links(node, frame, act) {
   };
   const button = (what) => h('button', { type: 'button', 'data-do': what, 'data-key': what, onclick: () => run(what) }, t(`do.${what}`));
   return h('fieldset', {}, h('legend', {}, t('links')), h('div', { class: 'row' }, direction, other),
-    h('div', { class: 'row' }, button('cut'), button('heal'), button('delay'), ms, ' ms'));
+    h('div', { class: 'row' }, button('cut'), button('heal'), button('delay'), ms, ` ${t('ms')}`));
 }
 
 /** Shows the chosen message. In the lab it can be lost or delayed. */
@@ -83,16 +86,20 @@ export function renderNode(source, selected, act) {
   }
   // The first line names the leader, and the arc shows the countdown to the next election.
   const whyNot = /^node \d+ leads$|campaigns in \d+ ticks$/.test(node.why_not_leader ?? '') ? '' : node.why_not_leader;
-  const problem = source.health?.members.find(({ id }) => id === node.id)?.problems[0]?.detail;
+  const problem = source.health?.members.find(({ id }) => id === node.id)?.problems[0];
   const facts = [node.id, node.state, node.role, node.term, node.vote, node.leader, whyNot, node.why_not_committed,
     node.why_read_waits, node.standing, node.progress, problem, t('language')];
   fill(place, JSON.stringify(facts), () => {
     const role = node.state === 'running' ? t(`role.${node.role || 'unknown'}`) : t(`role.${node.state}`);
+    const title = h('h2', {}, `${t('node', node.id)}: ${role}`);
+    // The last status of a node that is down describes the past.
+    if (node.state === 'wiped') return [title, h('p', {}, t('erased'))];
+    if (!['running', 'paused'].includes(node.state)) return [title, node.term > 0 && h('p', {}, marked(t('lastTerm', node.term)))];
     return [
-      h('h2', {}, `${t('node', node.id)}: ${role}`),
+      title,
       h('p', {}, marked(node.role === 'leader' ? t('leads', node) : t('facts', node))),
       h('dl', {},
-        question('problem', problem),
+        question('problem', problem && sayProblem(problem)),
         question('whyNotLeader', whyNot),
         question('whyNotCommitted', node.why_not_committed),
         question('whyReadWaits', node.why_read_waits),

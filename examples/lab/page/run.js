@@ -27,9 +27,12 @@ export function branch({ options, actions }, at, what) {
 
 /** Returns the text of the actions for a control of the page. `ids` are all nodes. */
 export function actionsOf({ do: name, node, from, to, ms, key, value, id }, ids) {
-  const words = (text) => String(text).replace(/[^\w-]/g, '_').slice(0, 32);
+  // Other ASCII characters may have a meaning in a run or in a link.
+  const code = (sign) => `~${sign.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`;
+  const words = (text) => text.replace(/[^\w\u0080-\uffff-]/g, code);
   switch (name) {
     case 'write': return [`write=${words(key)},${words(value)}`];
+    case 'read': return [`read=${words(key)}`];
     case 'drop': return [`drop=${id}`];
     case 'hold': return [`hold=${id},${ms}`];
     case 'cut': case 'heal': case 'delay': {

@@ -121,7 +121,7 @@ export class Scene {
   }
 
   updateLinks(ids, faults) {
-    const key = JSON.stringify([this.key, faults]);
+    const key = JSON.stringify([this.key, faults, current()]);
     if (this.linksKey === key) return;
     this.linksKey = key;
     const lines = [];
@@ -136,7 +136,7 @@ export class Scene {
         } else if (from < to) lines.push(s('line', place));
         const slow = faults.find((fault) => fault.kind === 'delay'
           && (fault.from == null || fault.from === from) && (fault.to == null || fault.to === to));
-        if (slow) lines.push(s('text', { class: 'slow', ...middle, dy: 4 }, `+${slow.ms} ms`));
+        if (slow) lines.push(s('text', { class: 'slow', ...middle, dy: 4 }, `+${slow.ms} ${t('ms')}`));
       }
     }
     this.links.replaceChildren(...lines);
@@ -240,7 +240,7 @@ export class Scene {
       },
     }, s('title', {}, words), s('circle', { class: 'target', r: 16 }), s('path', { d: path }), s('text', { y: 4 }, letter));
     // A client's messages are few, and say what a run is about.
-    const said = /^entry \d+$/.test(message.text) ? t('done') : say(message.text.replace(/:.*/, ''));
+    const said = /^entry \d+$/.test(message.text) ? t('done') : say(message.kind === 'Refusal' ? message.text.replace(/:.*/, '') : message.text);
     if (!message.from || !message.to) group.append(s('text', { class: 'said', x: 6, y: 28 }, said));
     this.layer.append(group);
     const shape = { group, a, b, lost: false, isChosen: false };

@@ -6,6 +6,7 @@ import { say, t } from './words.js';
 const SHOWN = 60;
 const MARKS = {
   election: '?', leader: '★', membership: '±', snapshot: 'S', transfer: '→', fault: '!', crash: '✕', write: '✎',
+  refusal: '✗',
 };
 
 /** Shows the events, newest first. */

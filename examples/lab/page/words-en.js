@@ -51,6 +51,24 @@ export const en = {
     ids.length > 1 ? `Nodes ${ids.join(', ')} run, but aren't healthy.` : `Node ${ids[0]} runs, but isn't healthy.`,
     spare == null ? 'The healthy nodes are no majority.' : `The cluster survives ${spare ? failures(spare) : 'no failure'} now.`,
   ],
+  unlinked: (ids, spare) => [
+    `Nodes ${ids.join(', ')} run, but ${ids.length === 2 ? 'can\'t reach each other' : 'some can\'t reach each other'}.`,
+    `The cluster survives ${spare ? failures(spare) : 'no failure'} now.`,
+  ],
+  checking: (running, n) => [`${running} of ${n} nodes run.`, 'Asking the cluster for its health …'],
+  outOfReach: (ids) => [
+    `The node that reports the health can't reach node${ids.length > 1 ? 's' : ''} ${ids.join(', ')}.`,
+    'It can\'t tell whether the cluster works.',
+  ],
+  unsupported: (id) => [
+    `Node ${id} leads, but no healthy majority follows it now.`,
+    'Writes wait until a leader has one.',
+  ],
+  noMembers: () => ['No node knows the members of a cluster.', 'An empty node waits until a cluster adds it.'],
+  partitioned: (running, n, needed) => [
+    `${running} of ${n} nodes run, but no ${needed} of them can reach each other.`,
+    'Nothing can be written until a majority is connected again.',
+  ],
   stuck: (present, n, needed) => [
     present ? `Only ${present} of ${n} nodes ${present === 1 ? 'is' : 'are'} left, but ${needed} must agree.`
       : `No node is left, but ${needed} must agree.`,
@@ -62,9 +80,9 @@ export const en = {
   ],
   lostMajority: (isLab) => [
     'The cluster has stopped for good, because too many disks are erased.',
-    'That is right: the others are no majority and may lack confirmed writes, which going on would lose unnoticed.'
-      + (isLab ? '' : ' To start afresh, stop all nodes, delete their data (raft-kv-data for “raft-kv cluster”), and '
-      + 'create the cluster again. “raft-kv recover” keeps the data that is left.'),
+    'Some confirmed writes may have been only on those disks. If the cluster went on, it would hide their loss.'
+      + (isLab ? '' : ' To start afresh, stop all nodes, delete their data directories, and create the cluster again. '
+      + '“raft-kv recover” keeps the data that is left.'),
   ],
   changing: (old, next, works) => [
     `The members are changing from ${old.join(', ')} to ${next.join(', ')}.`,
@@ -106,7 +124,7 @@ export const en = {
 
   logs: 'Logs',
   logRange: (start, end) => `entries ${start} to ${end}`,
-  logNumbers: ({ last, commit }) => (commit < last ? `${last - commit} not committed` : 'all committed'),
+  logNumbers: ({ last, commit }) => (commit < last ? `${last - commit} not committed` : last ? 'all committed' : 'empty'),
   logLabel: ({ id, last, durable, commit, applied }) =>
     `Log of node ${id}: last entry ${last}, on disk up to ${durable}, committed up to ${commit}, applied up to ${applied}`,
   'stage.new': 'new',
@@ -132,6 +150,8 @@ export const en = {
   explain: 'Choose a node to see its state and to break it.',
   facts: (node) => `Term ${node.term}, ${node.vote ? `voted for node ${node.vote}` : 'no vote'}, ${node.leader ? `follows node ${node.leader}` : 'knows no leader'}.`,
   leads: (node) => `Leads in term ${node.term}.`,
+  lastTerm: (term) => `Its last known term is ${term}.`,
+  erased: 'It has no log, no term and no vote.',
   end: '.',
   whyNotLeader: 'Why doesn\'t it lead?',
   whyNotCommitted: 'Why isn\'t its last entry committed?',
@@ -173,6 +193,7 @@ export const en = {
   otherNode: 'Other node',
   everyNode: 'all other nodes',
   delayBy: 'Delay in milliseconds',
+  ms: 'ms',
   cluster: 'Cluster',
   fixed: 'This is a recorded run of the simulator. You can watch it, but not change it.',
   forbidden: 'This server doesn\'t let pages break things. `raft-kv cluster` does.',
@@ -187,11 +208,17 @@ export const en = {
   'write.done': (index, ms) => `Confirmed${index ? ` as entry ${index}` : ''}${ms ? ` after ${ms} ms` : ''}.`,
   'write.none': 'Refused: nothing was written.',
   'write.unknown': 'No answer: the write may still take effect.',
+  because: (why) => `Reason: ${why}`,
+  read: 'Read',
+  'read.done': (key, value) => `“${key}” has the value “${value}”.`,
+  'read.unset': (key) => `“${key}” has no value.`,
   writes: 'Writes',
   stream: (count) => `${count} writes/s`,
   perSecond: (count) => `${count} per second`,
   latency: (p50, p99) => `half within ${p50} ms, 99 % within ${p99} ms`,
   noWrites: 'none in the last second',
+  working: 'In progress …',
+  begun: 'Requested. The timeline shows the outcome as the run plays.',
   done: 'Done.',
   failed: (why) => `That failed: ${why}`,
 
@@ -224,6 +251,7 @@ export const en = {
   nextStep: 'Next',
   previousStep: 'Back',
   endTour: 'End the tour',
+  values: 'Its data',
   entries: 'Its log',
   ready: 'Its latest work for the program around it (Ready)',
   moment: (at) => `at ${at} s`,
@@ -233,6 +261,7 @@ export const en = {
   helpMessages: 'Messages',
   helpReal: 'On one machine a message takes less than a millisecond. The page draws it slower, so that you can see it. On a busy cluster it shows samples.',
   helpKeys: 'Keys',
+  spaceKey: 'Space',
   'keys.node': 'choose a node',
   'keys.write': 'write a value',
   'keys.stop': 'stop or start the chosen node',

@@ -1,15 +1,103 @@
 // Chinese translations of sentences that the server writes. `say` tries them in this order, and translates
-// the parts in parentheses, too.
+// the parts in parentheses, too. The group `text` is the user's own, and stays as it is. The group `why` is a
+// reason, which may be unknown.
 
 import { MISTAKES, RULES } from './words-mistakes.js';
 
 const ids = '((?:node )?[\\d, ]+|no node|none|[\\d, \\[\\]]+)';
+/** A key or a value of the lab: a word, or a string of JSON. */
+const word = '(?:"(?:[^"\\\\]|\\\\.)*"|[\\p{Alphabetic}\\p{N}_-]+)';
+const withWords = (pattern) => new RegExp(`^${pattern.replaceAll('WORD', word)}$`, 'su');
+const request = '((?:write WORD=|read |lease read of |stale read of )WORD)';
+
+/** Sentences without a variable part. */
+const FIXED = {
+  'no node': '无',
+  none: '无',
+  'acknowledged entries are lost': '确认过的条目已丢失',
+  'may I read?': '可以读取吗？',
+  'send me tickets': '请给我发送票据',
+  'leave the joint configuration': '结束联合配置',
+  'no leader': '没有领导者',
+  'no vote': '未投票',
+  'stepped down': '已退位',
+  'timed out': '已超时',
+  'target removed': '目标已被移除',
+  superseded: '已被取代',
+  'isn\'t running': '没有在运行',
+  'isn\'t paused': '没有暂停',
+  'doesn\'t exist': '不存在',
+  'has left the cluster and is switched off': '已离开集群并关机',
+  'there is no leader that could transfer its leadership': '没有可以移交领导权的领导者',
+  'no node is running': '没有节点在运行',
+  'no server runs': '没有服务器在运行',
+  'no node accepts connections': '没有节点接受连接',
+  'no majority of the voters is available': '可用的投票成员不够多数',
+  'another run was opened': '已打开另一个过程',
+  'another leader has replaced the entry': '另一个领导者替换了该条目',
+  'a browser can\'t send this key': '浏览器无法发送这个键',
+  'the server doesn\'t respond': '服务器没有响应',
+  'the only node can\'t lose its data and come back': '唯一的节点丢失数据后无法恢复',
+  'the change would leave no voters': '这项变更会使集群没有投票成员',
+  'no leader is known: this node is campaigning': '没有已知的领导者：该节点正在参选',
+  'no answer arrived in time': '没有及时得到答复',
+  'the leader changed before the read was confirmed': '读取得到确认之前，领导者变了',
+  'no majority confirmed this leader in time': '没有多数派及时确认该领导者',
+  'this node is already the leader': '该节点已经是领导者',
+  'the node is already the leader': '该节点已经是领导者',
+  'this node is not the leader': '该节点不是领导者',
+  'this node is not a voter': '该节点不是投票成员',
+  'this node is new or lost data, and hasn\'t caught up with a leader yet': '该节点是新的或丢失了数据，还没有追上领导者',
+  'the restored state has no members: store them with each snapshot': '恢复的状态中没有成员',
+  'a committed membership change is not applied yet': '有已提交的成员变更尚未应用',
+  'a leader may rely on this node for its lease': '领导者的租约可能依赖该节点',
+  'a received snapshot is not durable yet': '收到的快照尚未存盘',
+  'the state machine is waiting for a snapshot': '状态机正在等待快照',
+  'the leader hasn\'t answered yet, and is no longer known': '领导者尚未答复，而且已不知道谁是领导者',
+};
+
+const ROLES = { leader: '领导者', follower: '跟随者', candidate: '候选人', 'pre-candidate': '预候选人', learner: '学习者' };
+const STEPS = { 'add voter': '添加投票成员', 'add learner': '添加学习者', remove: '移除', update: '更新' };
+
+/** Stands for a reason that no pattern knows. */
+export const UNTRANSLATED = '服务器的说明没有中文译文，切换到英文即可查看';
 
 export const PATTERNS = [
+  [new RegExp(`^(?<text>${Object.keys(FIXED).join('|').replaceAll('?', '\\?')})$`), (sentence) => FIXED[sentence]],
+  // The clients of the lab
+  [withWords('(?<text>WORD=WORD)'), (pair) => pair],
+  [withWords('(?<text>WORD) isn\'t set'), (key) => `${key} 没有值`],
+  [withWords('write (?<text>WORD=WORD)'), (pair) => `写入 ${pair}`],
+  [withWords('(read|stale read of|lease read of) (?<text>WORD)'), (kind, key) =>
+    `${{ 'stale read of': '可能过时的', 'lease read of': '凭租约' }[kind] ?? ''}读取 ${key}`],
+  [withWords(`${request}: done \\((.+)\\)`), (what, result) => `${what}：完成（${result}）`],
+  [withWords(`${request}: refused \\((?<why>.+)\\)`), (what, why) => `${what}：被拒绝（${why}）`],
+  [withWords(`${request}: no answer.*`), (what) => `${what}：没有答复，客户端不知道是否成功`],
+  [/^entry (\d+)$/, (index) => `条目 ${index}`],
+  [/^node (\d+) is down$/, (id) => `节点 ${id} 没有在运行`],
+  // Reasons
+  [/^nodes? ([\d, ]+)$/, (list) => `节点 ${list}`],
+  [/^(?:nothing was done|the write was not applied|the read can't be served): (?<why>.+)$/, (why) => why],
+  [/^the outcome is unknown: .+$/, () => '结果未知：请求仍可能生效'],
+  [/^there is no node (\d+)$/, (id) => `没有节点 ${id}`],
+  [/^node (\d+) is not a member(?: of the cluster)?$/, (id) => `节点 ${id} 不是集群的成员`],
+  [/^node (\d+) is a learner, and only voters can lead$/, (id) => `节点 ${id} 是学习者，只有投票成员才能领导`],
+  [/^node (\d+) became leader instead$/, (id) => `成为领导者的是节点 ${id}`],
+  [/^node (\d+) is the leader(?:: send the proposal there)?$/, (id) => `节点 ${id} 才是领导者`],
+  [/^node (\d+) can't be removed, because it is the only voter$/, (id) => `不能移除节点 ${id}，因为它是唯一的投票成员`],
+  [/^the cluster would stop, because only (\d+) of its (\d+) voters would respond.*$/, (alive, all) => `集群会停止，因为 ${all} 个投票成员中只有 ${alive} 个会响应`],
+  [/^leadership is being transferred to node (\d+)$/, (id) => `领导权正在移交给节点 ${id}`],
+  [/^a delay must be a whole number of milliseconds from 1 to (\d+)$/, (limit) => `延迟必须是 1 到 ${limit} 的整数毫秒`],
+  [/^the probe at index (\d+) isn't answered yet$/, (index) => `条目 ${index} 处的探测尚未得到答复`],
+  [/^a snapshot up to index (\d+) is in flight$/, (index) => `截至条目 ${index} 的快照正在发送`],
+  [/^the leader, node (\d+), hasn't answered yet$/, (id) => `领导者（节点 ${id}）尚未答复`],
+  [/^heartbeats answered by (.+), not yet by (.+)$/, (have, lack) => `${have} 已答复心跳，${lack} 尚未答复`],
+  [/^the leader's first entry of this term, index (\d+), isn't committed yet$/, (index) => `领导者在本任期的第一个条目 ${index} 尚未提交`],
+  [/^this node's own vote isn't durable yet: .+$/, () => '该节点自己的投票尚未存盘'],
   [/^node (\d+) leads$/, (id) => `节点 ${id} 是领导者`],
   [/^no leader is known; this node campaigns in (\d+) ticks$/, (n) => `没有已知的领导者；再过 ${n} 个时钟周期，该节点将发起选举`],
-  [/^this node can't campaign: (.+)$/, (why) => `该节点不能参选：${why}`],
-  [new RegExp(`^this node is asking for (pre-votes|votes): granted by ${ids}, (?:provisionally by ${ids} \\(can't replace a missing vote\\), )?refused by ${ids}, no answer from ${ids}$`),
+  [/^this node can't campaign: (?<why>.+)$/, (why) => `该节点不能参选：${why}`],
+  [new RegExp(`^this node is asking for (pre-votes|votes): granted by ${ids}, (?:provisionally by ${ids} \\(can't replace a missing vote\\), )?refused by ${ids}, no answer from ${ids}(?:; if a provisional .+)?$`),
     (kind, yes, maybe, no, silent) => `该节点正在请求${kind === 'votes' ? '投票' : '预投票'}：同意 ${yes}，${maybe ? `暂时同意 ${maybe}（不能代替缺少的票），` : ''}拒绝 ${no}，未答复 ${silent}`],
   [/^the leader, node (\d+), hasn't reported this index as committed$/, (id) => `领导者（节点 ${id}）尚未通知该条目已提交`],
   [/^no leader is known that could commit it$/, () => '没有已知的领导者可以提交它'],
@@ -41,6 +129,26 @@ export const PATTERNS = [
   [/^commit (\d+)$/, (index) => `已提交至 ${index}`],
   [/^received$/, () => '已收到'],
   [/^campaign at once$/, () => '立即参选'],
+  [/^accepted up to (\d+), provisionally$/, (index) => `暂时接受至 ${index}`],
+  [/^(needs a )?snapshot up to (\d+)$/, (needs, index) => `${needs ? '需要' : ''}截至条目 ${index} 的快照`],
+  [/^(\d+) commands$/, (count) => `${count} 条命令`],
+  [/^to node (\d+)$/, (id) => `给节点 ${id}`],
+  [/^read after applying (\d+)$/, (index) => `应用条目 ${index} 之后读取`],
+  [/^did ticket (\d+) arrive\?$/, (number) => `票据 ${number} 到了吗？`],
+  [/^appended at (\d+)$/, (index) => `已追加为条目 ${index}`],
+  // The log and the `Ready`s of a node in the lab
+  [/^start of term (\d+)$/, (term) => `任期 ${term} 开始`],
+  [/^(add voter|add learner|remove|update) (\d+)(?:, (.+))?$/, (step, id, more) => `${STEPS[step]} ${id}${more ? `，${more}` : ''}`],
+  [/^(\d+) in term (\d+): (.+)$/s, (index, term, entry) => `条目 ${index}，任期 ${term}：${entry}`],
+  [/^([A-Z]\w+) to (\d+): (.+)$/, (kind, to, contents) => `${kind} 发给 ${to}：${contents}`],
+  [/^(leader|follower|candidate|pre-candidate|learner), (no leader|leader \d+)$/, (role, leader) => `${ROLES[role]}，${leader}`],
+  [/^leader (\d+)$/, (id) => `领导者是 ${id}`],
+  [/^term (\d+), (no vote|vote for \d+), commit (\d+)(, catching up)?$/, (term, vote, commit, more) =>
+    `任期 ${term}，${vote}，已提交至 ${commit}${more ? '，正在追赶' : ''}`],
+  [/^vote for (\d+)$/, (id) => `投给 ${id}`],
+  [/^(after|up to) entry (\d+)$/, (which, index) => (which === 'after' ? `条目 ${index} 之后` : `截至条目 ${index}`)],
+  [/^to (\d+): (?<why>.+)$/, (id, end) => `移交给 ${id}：${end}`],
+  [/^acknowledged (\d+), has (\d+)$/, (acknowledged, last) => `确认过 ${acknowledged}，现有 ${last}`],
   // Faults of a running cluster
   [/^killed node (\d+)( and deleted its data)?$/, (id, wiped) => `停止了节点 ${id}${wiped ? '，并清空了它的数据' : ''}`],
   [/^(paused|resumed|started|added|removed) node (\d+)$/, (what, id) =>
@@ -53,12 +161,16 @@ export const PATTERNS = [
   [/^all links (of|from|to) node (\d+)$/, (which, id) => `节点 ${id} 的所有${{ of: '', from: '发出', to: '接收' }[which]}连接`],
   [/^the link from node (\d+) to node (\d+)$/, (from, to) => `节点 ${from} 到节点 ${to} 的连接`],
   // The lab
-  [/^write ([\w-]+)=([\w-]+)$/, (key, value) => `写入 ${key}=${value}`],
-  [/^(stale |lease )?read (?:of )?([\w-]+)$/, (kind, key) => `${{ 'stale ': '可能过时的', 'lease ': '凭租约' }[kind] ?? ''}读取 ${key}`],
   [/^no leader is known$/, () => '没有已知的领导者'],
-  [/^write ([\w-]+)=([\w-]+): done \(entry (\d+)\)$/, (key, value, index) => `写入 ${key}=${value}：完成（条目 ${index}）`],
-  [/^write ([\w-]+)=([\w-]+): refused \((.+)\)$/, (key, value, why) => `写入 ${key}=${value}：被拒绝（${why}）`],
-  [/^write ([\w-]+)=([\w-]+): no answer.*$/, (key, value) => `写入 ${key}=${value}：没有答复，客户端不知道是否成功`],
+  [/^messages from node (\d+) to node (\d+) take (\d+) ms longer$/, (from, to, ms) => `节点 ${from} 到节点 ${to} 的消息多用 ${ms} 毫秒`],
+  [/^all links of node (\d+) work again$/, (id) => `节点 ${id} 的所有连接已恢复`],
+  [/^message (\d+) isn't in flight$/, (id) => `消息 ${id} 不在途中`],
+  [/^can't transfer leadership to node (\d+): (?<why>.+)$/, (id, why) => `不能把领导权移交给节点 ${id}：${why}`],
+  [/^can't start: (?<why>.+)$/, (why) => `不能启动：${why}`],
+  [/^ignores a membership change: (?<why>.+)$/, (why) => `忽略了一项成员变更：${why}`],
+  [/^the lab has no room for another node \(limit (\d+)\)$/, (limit) => `实验室容不下更多节点，上限是 ${limit}`],
+  [/^refuses the new value of (\w+): (?<why>.+)$/, (name, why) => `拒绝 ${name} 的新值：${why}`],
+  [/^(\w+) is changed$/, (name) => `${name} 已更改`],
   [/^is cut off from the others$/, () => '与其他节点断开'],
   [/^all links work again$/, () => '所有连接已恢复'],
   [/^messages from node (\d+) to node (\d+) get lost$/, (from, to) => `节点 ${from} 到节点 ${to} 的消息会丢失`],
@@ -67,7 +179,7 @@ export const PATTERNS = [
   [/^message (\d+) takes (\d+) ms longer$/, (id, ms) => `消息 ${id} 多用 ${ms} 毫秒`],
   [/^the election timeouts now expire one after the other$/, () => '选举计时器将依次到期'],
   [/^the election timeouts now expire at the same time$/, () => '选举计时器将同时到期'],
-  [/^can't campaign: (.+)$/, (why) => `不能参选：${why}`],
+  [/^can't campaign: (?<why>.+)$/, (why) => `不能参选：${why}`],
   [/^seed (\d+) fulfils all guarantees$/, (seed) => `种子 ${seed} 遵守了所有保证`],
   [/^seed (\d+) fails: (.+)$/, (seed, why) => `种子 ${seed} 违反了规则：${why}`],
   [/^the run ends at ([\d.]+) s, because too much happens in it.*$/, (at) => `过程在 ${at} 秒处结束，因为发生的事太多；请延长时钟周期，减少节点，或者降低延迟`],
@@ -75,6 +187,37 @@ export const PATTERNS = [
   [new RegExp(`^(${Object.keys(RULES).join('|')}): [^.]+(?:\\. (.*))?$`), (name, how) => `${RULES[name]}${how ? `（${how}）` : ''}`],
   ...MISTAKES,
 ];
+
+/** The problems of a node's health, by their kinds. */
+export const PROBLEMS = {
+  unreachable: '它没有响应',
+  diverged: '它的数据与集群不一致，所以已停止',
+  digest_mismatch: '各节点的状态或成员列表不一致，没有多数派确认它的状态',
+  not_member: '它已被移出集群，或者尚未加入',
+  disk_full: '它的磁盘已满',
+  disk_stalled: '它写一次磁盘的时间超过了选举超时',
+  machine_stuck: '它的状态机迟迟没有应用已提交的条目',
+  majority_lost: '丢失数据的投票成员太多，集群必须恢复',
+  bootstrapping: '新集群正在等待所有投票成员',
+  no_leader: '它不知道谁是领导者，或者领导者已不再发送心跳',
+  isolated: '它与领导者或另一个成员之间的连接不通',
+  catching_up: '它是新的或丢失了数据，暂不计入多数派',
+  lagging: '它落后于领导者',
+  no_commit: '它的领导者迟迟不能提交条目或确认读取',
+  leader_disk_full: '领导者的磁盘已满，所以拒绝写入',
+  damaged: '它有文件损坏，尚未替换',
+  repair_limit: '它的修复次数或搁置的文件已达上限',
+  repaired: '它最近修复过自己',
+  files_set_aside: '它的数据目录中有修复时搁置的文件',
+  slow_disk: '它的磁盘很慢',
+  snapshot_failed: '它上一次生成快照失败了',
+  claimed: '另一个集群声称它是自己的成员',
+  disk_nearly_full: '它的磁盘快满了',
+  duplicate: '有第二个进程使用了某个成员的编号',
+  overloaded: '它因过载而拒绝写入',
+  reload_failed: '它无法加载更改后的证书或设置',
+  unknown: UNTRANSLATED,
+};
 
 /** The options of a run of the lab, by their names. */
 export const OPTIONS = {

@@ -49,6 +49,18 @@ export const zh = {
     `节点 ${ids.join('、')} 在运行，但不健康。`,
     spare == null ? '健康的节点不构成多数派。' : `集群目前${spare ? `能承受 ${spare} 个节点` : '不能承受任何'}故障。`,
   ],
+  unlinked: (ids, spare) => [
+    `节点 ${ids.join('、')} 在运行，但${ids.length === 2 ? '' : '其中一些'}彼此无法通信。`,
+    `集群目前${spare ? `能承受 ${spare} 个节点` : '不能承受任何'}故障。`,
+  ],
+  checking: (running, n) => [`${n} 个节点中有 ${running} 个在运行。`, '正在询问集群的健康状况……'],
+  outOfReach: (ids) => [`报告健康状况的节点连不上节点 ${ids.join('、')}。`, '它无法判断集群是否正常。'],
+  unsupported: (id) => [`节点 ${id} 是领导者，但目前没有健康的多数派跟随它。`, '写入要等到某个领导者得到多数派的支持。'],
+  noMembers: () => ['没有节点知道集群的成员。', '空节点会等待某个集群添加它。'],
+  partitioned: (running, n, needed) => [
+    `${n} 个节点中有 ${running} 个在运行，但凑不出 ${needed} 个能互相通信的。`,
+    '在多数派重新连通之前，什么也写不进去。',
+  ],
   stuck: (present, n, needed) => [
     present ? `${n} 个节点只剩 ${present} 个，但须有 ${needed} 个同意。` : `一个节点也不剩，但须有 ${needed} 个同意。`,
     '在另一个节点恢复之前，什么也写不进去。',
@@ -59,8 +71,8 @@ export const zh = {
   ],
   lostMajority: (isLab) => [
     '集群已永久停止，因为被清空的磁盘太多了。',
-    '这样做是对的：其余节点不够多数，而且可能缺少已确认的写入，继续运行会悄悄丢掉它们。'
-      + (isLab ? '' : '要从头开始，请停止所有节点，删除它们的数据（“raft-kv cluster”的数据在 raft-kv-data），再重新创建集群。'
+    '有些已确认的写入可能只存在于那些磁盘上。如果集群继续运行，就会掩盖它们的丢失。'
+      + (isLab ? '' : '要从头开始，请停止所有节点，删除它们的数据目录，再重新创建集群。'
       + '“raft-kv recover”可以保留剩下的数据。'),
   ],
   changing: (old, next, works) => [
@@ -102,7 +114,7 @@ export const zh = {
 
   logs: '日志',
   logRange: (start, end) => `条目 ${start} 至 ${end}`,
-  logNumbers: ({ last, commit }) => (commit < last ? `${last - commit} 条未提交` : '全部已提交'),
+  logNumbers: ({ last, commit }) => (commit < last ? `${last - commit} 条未提交` : last ? '全部已提交' : '空'),
   logLabel: ({ id, last, durable, commit, applied }) =>
     `节点 ${id} 的日志：最后的条目 ${last}，已存盘至 ${durable}，已提交至 ${commit}，已应用至 ${applied}`,
   'stage.new': '新条目',
@@ -128,6 +140,8 @@ export const zh = {
   explain: '选择一个节点，查看它的状态，或者弄坏它。',
   facts: (node) => `任期 ${node.term}，${node.vote ? `投票给节点 ${node.vote}` : '未投票'}，${node.leader ? `跟随节点 ${node.leader}` : '不知道谁是领导者'}。`,
   leads: (node) => `任期 ${node.term} 的领导者。`,
+  lastTerm: (term) => `它最后已知的任期是 ${term}。`,
+  erased: '它没有日志，没有任期，也没有投票记录。',
   end: '。',
   whyNotLeader: '它为什么不是领导者？',
   whyNotCommitted: '它最后的条目为什么还没提交？',
@@ -169,6 +183,7 @@ export const zh = {
   otherNode: '另一节点',
   everyNode: '所有其他节点',
   delayBy: '延迟毫秒数',
+  ms: '毫秒',
   cluster: '集群',
   fixed: '这是模拟器记录下来的一次运行，只能观看，不能改动。',
   forbidden: '这台服务器不允许网页制造故障。`raft-kv cluster` 可以。',
@@ -183,11 +198,17 @@ export const zh = {
   'write.done': (index, ms) => `已确认${index ? `，条目 ${index}` : ''}${ms ? `，用时 ${ms} 毫秒` : ''}。`,
   'write.none': '被拒绝：什么也没有写入。',
   'write.unknown': '没有答复：这次写入仍可能生效。',
+  because: (why) => `原因：${why}`,
+  read: '读取',
+  'read.done': (key, value) => `“${key}”的值是“${value}”。`,
+  'read.unset': (key) => `“${key}”没有值。`,
   writes: '写入',
   stream: (count) => `每秒写入 ${count} 次`,
   perSecond: (count) => `每秒 ${count} 次`,
   latency: (p50, p99) => `一半在 ${p50} 毫秒内，99 % 在 ${p99} 毫秒内`,
   noWrites: '最近一秒没有写入',
+  working: '正在进行……',
+  begun: '已发出请求。继续播放，时间线会显示结果。',
   done: '完成。',
   failed: (why) => `失败了：${why}`,
 
@@ -220,6 +241,7 @@ export const zh = {
   nextStep: '下一步',
   previousStep: '上一步',
   endTour: '结束导览',
+  values: '它的数据',
   entries: '它的日志',
   ready: '它最近交给外围程序的工作（Ready）',
   moment: (at) => `${at} 秒`,
@@ -229,6 +251,7 @@ export const zh = {
   helpMessages: '消息',
   helpReal: '在同一台机器上，一条消息用时不到一毫秒。页面把它画得慢些，好让你看清。集群繁忙时，只显示一部分。',
   helpKeys: '按键',
+  spaceKey: '空格',
   'keys.node': '选择节点',
   'keys.write': '写入一个值',
   'keys.stop': '停止或启动所选节点',

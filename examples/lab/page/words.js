@@ -2,12 +2,12 @@
 
 import { en } from './words-en.js';
 import { zh } from './words-zh.js';
-import { OPTIONS, PATTERNS } from './words-server.js';
+import { OPTIONS, PATTERNS, PROBLEMS, UNTRANSLATED } from './words-server.js';
 import { prefer, preference } from './dom.js';
 
 const LANGUAGES = { en, zh };
 
-let language = preference('language', navigator.language.startsWith('zh') ? 'zh' : 'en');
+let language = preference('language', globalThis.document && navigator.language.startsWith('zh') ? 'zh' : 'en');
 if (!Object.hasOwn(LANGUAGES, language)) language = 'en';
 
 /** Returns the current language: `en` or `zh`. */
@@ -36,10 +36,21 @@ export function say(sentence) {
   if (language === 'en' || !sentence) return sentence ?? '';
   for (const [pattern, words] of PATTERNS) {
     const found = pattern.exec(sentence);
-    if (found) return words(...found.slice(1).map((part) => part && say(part)));
+    if (!found) continue;
+    const { text, why } = found.groups ?? {};
+    return words(...found.slice(1).map((part) => (part === text ? part : part && (part === why ? sayReason : say)(part))));
   }
   return sentence;
 }
+
+/** Translates a reason that the server gives. An unknown one gives way to a note that it exists only in English. */
+export function sayReason(reason) {
+  const words = say(reason);
+  return language === 'zh' && /[a-z]{2} [a-z]/i.test(words.replace(/`[^`]*`/g, '')) ? UNTRANSLATED : words;
+}
+
+/** Describes a problem of a node's health. A simulated one has no detail, and is left out. */
+export const sayProblem = ({ kind, detail }) => detail && (language === 'zh' ? PROBLEMS[kind] ?? PROBLEMS.unknown : detail);
 
 /** Translates the description of an option of the lab. */
 export const sayOption = (name, help) => (language === 'zh' && OPTIONS[name]) || help;

@@ -111,4 +111,41 @@ mod tests {
         );
         assert_eq!(Lab::tours()["tours"][0]["id"], "write");
     }
+
+    #[test]
+    fn keys_and_values_are_kept_as_they_are_written() {
+        let writes = r#"3:write=颜色,蓝色;3:write=a b,;3:write="=",~2C~3B~0A~7E=\"#;
+        let values = json!({ "颜色": "蓝色", "a b": "", "\"=\"": ",;\n~=\\" });
+        // The restarted node gets them from its snapshot.
+        let run = format!("nodes=1,snapshot_every=1;{writes};4:restart=1");
+        for at in ["3.9", "4"] {
+            assert_eq!(Lab::default().node(&run, at, "1").unwrap()["values"], values, "at {at} s");
+        }
+    }
+
+    fn nodes_at_the_end(run: &str) -> Vec<Value> {
+        Lab::default().frames(run, "20", "20").unwrap()["frames"][0]["nodes"].as_array().unwrap().clone()
+    }
+
+    #[test]
+    fn erased_disks_never_bootstrap_a_second_cluster() {
+        for run in [
+            "3:wipe=1;3:wipe=2;3:wipe=3;4:restart=1;4:restart=2;4:restart=3",
+            "3:wipe=1;3:wipe=2;3:kill=3;4:restart=1;4:restart=2;5:wipe=3;6:restart=3;7:add",
+        ] {
+            for node in nodes_at_the_end(&format!("0:spread;{run}")) {
+                assert_eq!((&node["state"], &node["last"]), (&json!("running"), &json!(0)), "{run}");
+                assert_eq!(node["conf_state"]["voters"], json!([]), "{run}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_last_voter_is_not_removed() {
+        for run in ["nodes=1;4:remove=1", "nodes=2;4:remove=2;4:remove=1"] {
+            let frames = Lab::default().frames(run, "0", "10").unwrap().to_string();
+            assert_eq!(frames.matches("node 1 can't be removed").count(), 1, "{run}");
+            assert!(nodes_at_the_end(run)[0]["last"].as_u64().unwrap() < 5, "{run}");
+        }
+    }
 }

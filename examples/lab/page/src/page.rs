@@ -12,9 +12,10 @@ macro_rules! files {
 
 /// The files of the page, by their names.
 const FILES: &[(&str, &str)] = files!(
-    "cluster.js" "dom.js" "experiment.js" "glossary.js" "headline.js" "help.js" "icon.svg" "kinds.js"
-    "lab-panel.js" "lab.js" "live.js" "logs.js" "main.js" "panel.js" "player.js" "run.js" "scene.js"
-    "stage.js" "style.css" "timeline.js" "words-en.js" "words-mistakes.js" "words-server.js" "words-zh.js" "words.js"
+    "cluster.js" "dom.js" "experiment.js" "glossary.js" "headline.js" "health.js" "help.js" "icon.svg"
+    "kinds.js" "lab-panel.js" "lab.js" "live.js" "logs.js" "main.js" "panel.js" "player.js" "run.js"
+    "scene.js" "stage.js" "style.css" "timeline.js" "words-en.js" "words-mistakes.js" "words-server.js"
+    "words-zh.js" "words.js"
 );
 
 /// Returns the page itself. `sources` are those that the server has, separated by spaces: `live`, `lab`. The

@@ -5,11 +5,12 @@ use std::fmt;
 use raft_proto::NodeId;
 use serde::Serialize;
 
+use super::machine::{pair, quoted};
 use super::settings::{Change, LONGEST};
 
 /// The highest id of a node.
 pub(super) const HIGHEST: u64 = 9;
-/// The longest key or value.
+/// The longest key or value, in characters.
 const WORD: usize = 32;
 
 /// Something that the user does to the cluster. Messages are named by their numbers.
@@ -59,10 +60,10 @@ pub(super) enum Request {
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Request::Write(key, value) => write!(f, "write {key}={value}"),
-            Request::Read(key) => write!(f, "read {key}"),
-            Request::LeaseRead(key) => write!(f, "lease read of {key}"),
-            Request::StaleRead(key) => write!(f, "stale read of {key}"),
+            Request::Write(key, value) => write!(f, "write {}", pair(key, value)),
+            Request::Read(key) => write!(f, "read {}", quoted(key)),
+            Request::LeaseRead(key) => write!(f, "lease read of {}", quoted(key)),
+            Request::StaleRead(key) => write!(f, "stale read of {}", quoted(key)),
         }
     }
 }
@@ -154,12 +155,12 @@ impl<'a> Arguments<'a> {
             "align" => Intervention::Align,
             "spread" => Intervention::Spread,
             "write" => {
-                let request = Request::Write(self.word("x")?, self.word("1")?);
+                let request = Request::Write(self.key()?, self.word("1")?);
                 Intervention::Ask(request, self.any_node()?)
             }
-            "read" => Intervention::Ask(Request::Read(self.word("x")?), self.any_node()?),
-            "lease_read" => Intervention::Ask(Request::LeaseRead(self.word("x")?), self.any_node()?),
-            "stale_read" => Intervention::Ask(Request::StaleRead(self.word("x")?), self.any_node()?),
+            "read" => Intervention::Ask(Request::Read(self.key()?), self.any_node()?),
+            "lease_read" => Intervention::Ask(Request::LeaseRead(self.key()?), self.any_node()?),
+            "stale_read" => Intervention::Ask(Request::StaleRead(self.key()?), self.any_node()?),
             "transfer" => Intervention::Transfer(self.node()?),
             "add" => Intervention::Add(self.any_node()?),
             "add_learner" => Intervention::AddLearner(self.any_node()?),
@@ -207,13 +208,24 @@ impl<'a> Arguments<'a> {
         id.map(Some).ok_or_else(|| format!("`{word}` must be a node from 1 to {HIGHEST}; {}", self.usage()))
     }
 
-    /// Parses a key or a value.
+    fn key(&mut self) -> Result<String, String> {
+        self.word("").map(|key| if key.is_empty() { "x".to_owned() } else { key })
+    }
+
+    /// Parses a key or a value, which may be empty. `~` and two hexadecimal digits stand for an ASCII
+    /// character, because a `%` would be decoded with the link.
     fn word(&mut self, default: &str) -> Result<String, String> {
-        let word = self.optional().unwrap_or(default);
-        let allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '_';
-        if word.len() > WORD || !word.chars().all(allowed) {
-            return Err(format!("keys and values must have at most {WORD} letters, digits, `-` and `_`"));
+        let mut parts = self.rest.next().unwrap_or(default).split('~');
+        let mut word = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (digits, rest) = part.split_at_checked(2).unwrap_or_default();
+            let code = u8::from_str_radix(digits, 16).ok().filter(u8::is_ascii);
+            word.push(code.ok_or("`~` must be followed by a code from `00` to `7F`")?.into());
+            word.push_str(rest);
         }
-        Ok(word.to_owned())
+        if word.chars().count() > WORD {
+            return Err(format!("keys and values must have at most {WORD} characters"));
+        }
+        Ok(word)
     }
 }

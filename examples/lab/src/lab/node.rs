@@ -11,7 +11,7 @@ use raft_status::Status;
 use super::clients::Answer;
 use super::details::{Described, Details, LogEntry};
 use super::intervention::Request;
-use super::machine::Machine;
+use super::machine::{Machine, pair};
 use super::network::Cargo;
 use super::settings::{Change, Settings};
 
@@ -125,6 +125,13 @@ impl Node {
         self.look_at_disk();
     }
 
+    /// Erases the disk of a node that is down, and also the cluster's first configuration.
+    pub(super) fn forget_members(&mut self) {
+        self.empty = MemoryStorage::default();
+        self.disk = self.empty.clone();
+        self.look_at_disk();
+    }
+
     /// Lets the core read the disk, to show what is left after a crash.
     fn look_at_disk(&mut self) {
         let applied = self.disk.first_index().unwrap_or_default().prev();
@@ -206,9 +213,7 @@ impl Node {
     pub(super) fn ask(&mut self, number: u64, request: &Request, effects: &mut Effects) {
         let Some(raw) = &mut self.raw else { return };
         match request {
-            Request::Write(key, value) => {
-                self.pending.propose(raw, Bytes::from(format!("{key}={value}")), number)
-            }
+            Request::Write(key, value) => self.pending.propose(raw, Bytes::from(pair(key, value)), number),
             Request::StaleRead(key) => effects.answers.push((number, Answer::Done(self.machine.read(key)))),
             Request::Read(key) => self.pending.read(raw, ReadMode::Quorum, (number, key.clone())),
             Request::LeaseRead(key) => self.pending.read(raw, ReadMode::Lease, (number, key.clone())),

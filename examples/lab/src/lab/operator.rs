@@ -36,8 +36,12 @@ impl Operator {
         self.tasks.push_back(task);
     }
 
-    /// Takes the next step on the leader. Returns the current task if it is done.
-    pub(super) fn work(&mut self, leader: &mut RawNode<MemoryStorage>) -> Option<Task> {
+    pub(super) fn is_idle(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Takes the next step on the leader. Returns the current task if it is done, or why it is refused.
+    pub(super) fn work(&mut self, leader: &mut RawNode<MemoryStorage>) -> Option<Result<Task, String>> {
         let task = *self.tasks.front()?;
         let pending = self
             .proposed
@@ -45,10 +49,14 @@ impl Operator {
         if pending || !leader.inspect().has_applied_in_term() || leader.membership().voters().is_joint() {
             return None;
         }
+        if let Some(why) = task.why_refused(leader) {
+            self.tasks.pop_front();
+            return Some(Err(why));
+        }
         match task.next(leader) {
             Step::Done => {
                 (self.proposed, _) = (None, self.tasks.pop_front());
-                return Some(task);
+                return Some(Ok(task));
             }
             Step::Wait => {}
             Step::Propose(change) => {
@@ -66,6 +74,13 @@ impl Operator {
 }
 
 impl Task {
+    /// Returns the reason if the leader would never accept this change.
+    pub(super) fn why_refused(self, leader: &RawNode<MemoryStorage>) -> Option<String> {
+        let Task::Remove(id) = self else { return None };
+        let is_last = leader.inspect().conf_state().voters == [id];
+        is_last.then(|| format!("node {id} can't be removed, because it is the only voter"))
+    }
+
     fn next(self, leader: &RawNode<MemoryStorage>) -> Step {
         let members = leader.membership();
         let caught_up = |id| leader.inspect().peer(id).is_some_and(|peer| peer.caught_up);

@@ -4,8 +4,8 @@
 //! nodes=5,seed=7,pre_vote=0;1.2:drop=17;2.45:kill=2;2.45:write=color,blue
 //! ```
 //!
-//! All characters may occur in a URL. Times never decrease. `GET /lab/options` lists the options and the
-//! interventions.
+//! In a key or a value, `~2C` stands for the ASCII character with this code. Times never decrease.
+//! `GET /lab/options` lists the options and the interventions.
 
 use std::str::FromStr;
 
@@ -149,7 +149,8 @@ mod tests {
             ("2:kill", "a node is missing; write `kill=NODE`"),
             ("2:kill=0", "`0` must be a node from 1 to 9; write `kill=NODE`"),
             ("2:kill=1,2", "`2` is too much; write `kill=NODE`"),
-            ("2:write=a b", "at most 32 letters, digits, `-` and `_`"),
+            ("2:write=a~8", "`~` must be followed by a code from `00` to `7F`"),
+            (&format!("2:write={}", "长".repeat(33)), "keys and values must have at most 32 characters"),
             ("2:set=nodes,3", "`nodes` can't change during a run; set it at the beginning"),
             ("2", "write an intervention as `seconds:name=arguments`"),
             ("301:heal", "must be a time from 0 to 300 seconds"),

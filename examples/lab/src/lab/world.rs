@@ -46,6 +46,8 @@ pub(super) struct World {
     nodes: BTreeMap<NodeId, Node>,
     clients: Clients,
     operator: Operator,
+    /// Whether a disk with committed entries was erased.
+    has_lost_commits: bool,
     /// The events since the previous frame.
     events: Vec<Event>,
     /// The messages that were sent, lost or delayed since then, and have arrived already.
@@ -64,6 +66,7 @@ impl World {
             arrived: Vec::new(),
             clients: Clients::default(),
             operator: Operator::default(),
+            has_lost_commits: false,
             events: Vec::new(),
             settings,
         };
@@ -194,9 +197,13 @@ impl World {
         let mut operator = std::mem::take(&mut self.operator);
         let done = self.with(leader, |node, effects| node.call(effects, |raw| operator.work(raw)));
         self.operator = operator;
-        if let Some(Task::Remove(old) | Task::Replace(old, _)) = done.flatten().flatten() {
-            self.nodes.remove(&old);
-            self.event(Some(old), EventKind::Membership, "has left the cluster and is switched off");
+        match done.flatten().flatten() {
+            Some(Ok(Task::Remove(old) | Task::Replace(old, _))) => {
+                self.nodes.remove(&old);
+                self.event(Some(old), EventKind::Membership, "has left the cluster and is switched off");
+            }
+            Some(Err(why)) => self.event(None, EventKind::Refusal, why),
+            Some(Ok(_)) | None => {}
         }
     }
 
@@ -233,7 +240,7 @@ impl World {
     fn ask(&mut self, request: Request, to: Option<NodeId>) {
         let running = self.nodes.iter().find(|(_, node)| node.is_active()).map(|(id, _)| *id);
         let Some(to) = to.or_else(|| self.leader()).or(running) else {
-            return self.event(None, EventKind::Write, format!("{request}: no node is running"));
+            return self.event(None, EventKind::Refusal, format!("{request}: refused (no node is running)"));
         };
         let number = self.clients.ask(request.to_string());
         self.send(Cargo::Request(to, number, request));

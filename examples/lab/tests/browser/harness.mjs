@@ -119,7 +119,10 @@ export async function open(address, { width = 1280, height = 800, theme = 'light
   const page = await context.newPage();
   page.setDefaultTimeout(LONG);
   const complaints = [];
-  page.on('console', (message) => complaints.push(message.text()));
+  page.on('console', (message) => {
+    // The page asks for the health all the time, so also while the node that responds is killed.
+    if (!message.location().url.endsWith('/cluster/health')) complaints.push(message.text());
+  });
   page.on('pageerror', (error) => complaints.push(String(error)));
   await page.goto(address);
   page.check = async () => {
@@ -129,4 +132,29 @@ export async function open(address, { width = 1280, height = 800, theme = 'light
   };
   page.keep = (name) => page.screenshot({ path: path.join(pictures, `${name}.png`), fullPage: width < 900 });
   return page;
+}
+
+/** The Latin words that a Chinese page may show: names, the names of messages, and what the experiment writes. */
+const NAMES = new RegExp(['raft-kv \\w+', 'Raft', 'Ready', 'EN', 'greeting', 'hello(-\\d)?',
+  '(AppendEntries|Heartbeat|RequestVote|PreVote|ReadIndex)(Reply)?', 'InstallSnapshot', 'TimeoutNow', 'TransferLeader',
+  'Propose', 'Ticket', 'Receipt', 'Request', 'Answer', 'Refusal'].join('|'), 'g');
+
+/** Collects each text that the page shows from now on, however briefly. Returns a function for the English ones. */
+export async function watchForEnglish(page) {
+  await page.evaluate(() => {
+    window.seen = new Set();
+    const look = () => {
+      const walker = document.createTreeWalker(document.documentElement, NodeFilter.SHOW_TEXT);
+      while (walker.nextNode()) {
+        const { parentElement, data } = walker.currentNode;
+        if (!parentElement.closest('script, style, code, pre, kbd')) window.seen.add(data);
+      }
+      for (const element of document.querySelectorAll('[title], [aria-label]')) {
+        window.seen.add(element.getAttribute('title') ?? '').add(element.getAttribute('aria-label') ?? '');
+      }
+    };
+    new MutationObserver(look).observe(document.documentElement, { childList: true, characterData: true, subtree: true });
+    look();
+  });
+  return async () => (await page.evaluate(() => [...window.seen])).filter((text) => /[a-z]{2}/i.test(text.replace(NAMES, '')));
 }

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { testControls } from './controls.mjs';
 import { open, startLab, until } from './harness.mjs';
 
 const address = await startLab();
@@ -15,6 +16,8 @@ const openLeader = async (options) => {
   await page.locator('[data-node="1"].is-leader').waitFor();
   return page;
 };
+
+testControls(address);
 
 test('the first click works, and a pause shows the log of a node', async () => {
   const page = await open(address);
@@ -52,7 +55,8 @@ test('two erased disks stop the cluster for good, and a new run starts afresh', 
 
 test('every mistake in a link is explained in Chinese, too', async () => {
   const links = [
-    'nodes=8', 'sed=1', 'nodes', '2', '2:kil=1', '2:kill', '2:kill=0', '2:kill=1,2', '2:delay=1,2', '2:hold=1,0', '2:write=a+b',
+    'nodes=8', 'sed=1', 'nodes', '2', '2:kil=1', '2:kill', '2:kill=0', '2:kill=1,2', '2:delay=1,2', '2:hold=1,0', '2:write=a~',
+    `2:write=${'a'.repeat(33)}`,
     '2:set=nodes,3', '2:heal;1:heal', '301:heal', '2:heal;nodes=3', 'pre_vote=on', 'election_ticks=2,heartbeat_ticks=2',
     'lease_reads=1,check_quorum=0', 'lease_reads=1,lease_drift_ticks=1000', 'seed=1,'.repeat(1200), '1:heal;'.repeat(301),
     'tour=none', 'simulate=x', 'simulate=1,faults=lies', 'simulate=1,kill=1', 'simulate=1;2:heal',

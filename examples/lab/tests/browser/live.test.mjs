@@ -2,11 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { open, startCluster, until } from './harness.mjs';
+import { simulatedHealth } from '../../page/health.js';
+import { open, startCluster, until, watchForEnglish } from './harness.mjs';
 
 const address = await startCluster();
 const json = async (path, options) => (await fetch(address + path, options)).json();
 const faults = async () => (await json('faults')).faults;
+
+const inject = (order) => json('faults', { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(order) });
+const tolerates = (count) => until(`the tolerance is ${count}`, async () => (await json('cluster/health')).tolerance === count);
 
 /** The latest frame of the cluster, and the messages of all frames. */
 let latest = null;
@@ -92,8 +96,14 @@ test('each control of a process does what it says', async () => {
 test('leadership can be transferred, and a timeout starts an election', async () => {
   const page = await open(address);
   const node = (await leader()) % 3 + 1;
+  await page.locator('.seats.good').waitFor();
+  await page.evaluate(() => new MutationObserver(() => {
+    if (document.querySelector('.seats.bad')) console.error(`a false alarm: ${document.querySelector('.sentence').textContent}`);
+  }).observe(document.getElementById('headline'), { childList: true }));
   await act(page, node, 'transfer');
   await until('the new leader leads', async () => (await leader()) === node);
+  await page.locator(`[data-node="${node}"].is-leader`).waitFor();
+  await page.locator('.seats.good').waitFor();
   const other = node % 3 + 1;
   const before = messages.length;
   await act(page, other, 'timeout');
@@ -126,11 +136,50 @@ test('links can be cut in one direction, delayed and repaired', async () => {
   await page.check();
 });
 
+test('the headline and the health of the lab agree with /cluster/health for each single cut link', async () => {
+  const page = await open(address);
+  const says = (words) => page.locator('#headline').getByText(words).waitFor();
+  for (const [a, b] of [[1, 2], [1, 3], [2, 3]]) {
+    for (const directions of [[[a, b]], [[b, a]], [[a, b], [b, a]]]) {
+      await tolerates(1);
+      await says('survives one failure');
+      for (const [from, to] of directions) await inject({ do: 'cut', from, to });
+      await tolerates(0);
+      await says('survives no failure');
+      const cuts = await faults();
+      await until('the lab finds the same', async () => simulatedHealth(await frame(), cuts).tolerance === 0);
+      await inject({ do: 'heal' });
+    }
+  }
+  await tolerates(1);
+  await page.check();
+});
+
+test('a page that opens while nodes are down shows what is left of them', async () => {
+  await tolerates(1);
+  const node = await leader();
+  await inject({ do: 'kill', node });
+  let page = await open(address);
+  await choose(page, node);
+  await page.locator('#node-facts').getByText(/Its last known term is [1-9]/).waitFor();
+  await page.check();
+  await inject({ do: 'restart', node });
+  await tolerates(1);
+  for (const id of [1, 2, 3]) await inject({ do: 'kill', node: id });
+  page = await open(address);
+  await page.locator('#headline').getByText('No node is left, but 2 must agree.').waitFor();
+  await act(page, node, 'wipe');
+  await page.locator(`[data-log="${node}"]`).getByText('empty').waitFor();
+  for (const id of [1, 2, 3]) await inject({ do: 'restart', node: id });
+  await tolerates(1);
+  await page.check();
+});
+
 test('nodes can be added, replaced and removed', async () => {
   const page = await open(address);
   const voters = async () => (await leading()).conf_state.voters.join();
   await leader();
-  await page.locator('#add').click();
+  await page.locator('#add').dblclick();
   await until('node 4 votes', async () => (await voters()) === '1,2,3,4');
   await page.locator('[data-node="4"]').waitFor();
   await page.keep('4-four-nodes');
@@ -143,7 +192,7 @@ test('nodes can be added, replaced and removed', async () => {
 });
 
 test('a written value is stored as it is typed', async () => {
-  const page = await open(address);
+  const page = await open(address, { expected: [/status of 404/] });
   await leader();
   const value = '<img src=x onerror=alert(1)>';
   await page.getByLabel('Key').fill('a/b?c');
@@ -151,6 +200,47 @@ test('a written value is stored as it is typed', async () => {
   await page.getByLabel('Value').press('Enter');
   await page.getByText('Confirmed as entry').waitFor();
   assert.equal(await (await fetch(`${address}kv/a%2Fb%3Fc`)).text(), value);
+  await page.locator('#read').click();
+  await page.getByText(`“a/b?c” has the value “${value}”.`).waitFor();
+  await page.getByLabel('Key').fill('unset');
+  await page.locator('#read').click();
+  await page.getByText('“unset” has no value.').waitFor();
+  await page.getByLabel('Key').fill('..');
+  await page.getByLabel('Key').press('Enter');
+  await page.getByText('nothing was written. Reason: a browser can\'t send this key').waitFor();
+  await page.check();
+});
+
+test('no button brings English into a Chinese page', async () => {
+  const page = await open(address, { locale: 'zh-CN', expected: [/status of (404|409|50[34])/] });
+  await tolerates(1);
+  const node = (await leader()) % 3 + 1;
+  await page.locator(`[data-node="${node}"]`).click();
+  const english = await watchForEnglish(page);
+  const press = async (selector) => {
+    await page.locator(selector).click();
+    await page.locator('#result:is(.good, .bad)').waitFor();
+  };
+  const requests = ['#write button:not([type])', '#read'];
+  for (const selector of requests) await press(selector);
+  for (const action of ['timeout', 'pause', 'resume', 'kill', 'wipe', 'restart', 'delay', 'heal', 'cut']) await press(`[data-do=${action}]`);
+  await page.locator('#node-facts').getByText('它有什么问题？').waitFor();
+  await press('#heal');
+  await tolerates(1);
+  // Without a majority, each request fails.
+  await inject({ do: 'cut' });
+  await tolerates(null);
+  for (const selector of [...requests, '#heal']) await press(selector);
+  await tolerates(1);
+  if (await leader() !== node) await press('[data-do=transfer]');
+  await press('#add');
+  for (const action of ['replace', 'remove']) {
+    await page.locator('[data-node]:nth-child(4)').click();
+    await press(`[data-do=${action}]`);
+    await until('the page shows the change', async () => await page.locator('#node-actions button').count() === 0);
+  }
+  await page.locator('#help-button').click();
+  assert.deepEqual(await english(), []);
   await page.check();
 });
 
@@ -300,5 +390,23 @@ test('the browser refuses markup, and other sites cannot embed the page', async 
     }
   });
   assert.ok(refused);
+  await page.check();
+});
+
+test('a refusal gives its reason, and a slow change shows that it is in progress', async () => {
+  const page = await open(await startCluster(1), { expected: [/status of 409/] });
+  await act(page, 1, 'remove');
+  await page.locator('#result').getByText('In progress').waitFor();
+  assert.match(await page.locator('#result.bad').textContent(), /^That failed: [a-z ]+voter/);
+  await page.check();
+});
+
+// This test comes last, because the cluster doesn't survive it.
+test('a page that opens after two disks were erased says that the cluster has stopped for good', async () => {
+  await tolerates(1);
+  for (const action of ['wipe', 'restart']) for (const node of [1, 2]) await inject({ do: action, node });
+  await inject({ do: 'kill', node: 3 });
+  const page = await open(address);
+  await page.locator('#headline').getByText('stopped for good').waitFor();
   await page.check();
 });

@@ -3,10 +3,12 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { standing, stageOf, termAt, unhealthy } from '../../page/cluster.js';
+import { standing, stageOf, termAt } from '../../page/cluster.js';
+import { sentence } from '../../page/health.js';
 import { actionsOf, branch, faultsAt, format, parse } from '../../page/run.js';
 import { RULES } from '../../page/words-mistakes.js';
 import { en } from '../../page/words-en.js';
+import { PROBLEMS } from '../../page/words-server.js';
 import { zh } from '../../page/words-zh.js';
 
 const frame = (running, voters, outgoing = []) => ({
@@ -23,15 +25,32 @@ test('a cluster works as long as a majority runs', () => {
   ]) assert.equal(standing(frame(running, voters)).spare, spare, `${running} of ${voters}`);
 });
 
-test('a node that runs does not count if the servers find it unhealthy', () => {
-  const now = standing(frame([1, 2, 3], [1, 2, 3]));
-  const health = (tolerance, ...kinds) => ({
-    tolerance, members: kinds.map((kind, at) => ({ id: at + 1, problems: kind ? [{ kind, is_fault: true }] : [] })),
-  });
-  assert.deepEqual(unhealthy(now, null), []);
-  assert.deepEqual(unhealthy(now, health(0, '', 'lagging', '')), [2]);
-  assert.deepEqual(unhealthy(now, health(null, 'no_commit', 'no_commit', 'no_commit')), [1, 2, 3]);
-  assert.deepEqual(unhealthy(now, health(null, 'no_leader', 'unreachable', 'unreachable')), []);
+/** Returns a frame of three nodes that follow node 1. */
+function led() {
+  const all = frame([1, 2, 3], [1, 2, 3]);
+  for (const node of all.nodes) Object.assign(node, { leader: 1, standing: 'full', commit: 1 });
+  all.nodes[0].role = 'leader';
+  return all;
+}
+
+test('the headline words the health, and promises nothing without it', () => {
+  const headline = (tolerance, ...kinds) => {
+    const members = kinds.map((kind, at) => ({ id: at + 1, problems: kind ? [{ kind, is_fault: true }] : [] }));
+    return sentence(standing(led()), kinds.length ? { tolerance, members } : null, 'live').flat().join(' ');
+  };
+  assert.match(headline(), /^wait .*Asking the cluster/);
+  assert.match(headline(1, '', '', ''), /^good .*survives one failure/);
+  assert.match(headline(0, '', '', ''), /survives no failure/);
+  assert.match(headline(0, '', 'lagging', ''), /^wait Node 2 runs, but isn't healthy.*survives no failure/);
+  assert.match(headline(null, 'disk_full', 'disk_full', ''), /^bad Nodes 1, 2 run, but aren't healthy/);
+  assert.match(headline(null, 'no_leader', 'unreachable', 'unreachable'), /can't reach nodes 2, 3/);
+  // The leader has just changed.
+  assert.match(headline(null, '', 'no_leader', 'no_leader'), /^wait Node 1 leads/);
+});
+
+test('every kind of problem has a translation', () => {
+  const source = readFileSync(new URL('../../../host/driver/src/health/problem.rs', import.meta.url), 'utf8');
+  assert.deepEqual(Object.keys(PROBLEMS), [...source.matchAll(/^ {4}\w+ = "(\w+)",$/gm)].map(([, kind]) => kind));
 });
 
 test('nodes that are cut off do not count', () => {
@@ -41,7 +60,7 @@ test('nodes that are cut off do not count', () => {
   assert.deepEqual(standing(all, [cut(1, 2), cut(1, 3)]).present, [2, 3]);
   assert.equal(standing(all, [cut(1, 2), cut(2, 3), cut(3, 1)]).works, false);
   // All links of node 1 work, so it can lead the others, which can't reach each other.
-  assert.equal(standing(all, [cut(2, 3)]).spare, 1);
+  assert.deepEqual(standing(all, [cut(2, 3)]).present, [1, 2, 3]);
 });
 
 test('a cluster works if its voters can decide by the table of the core', () => {
@@ -97,7 +116,7 @@ test('an action in the past leaves the old path', () => {
 test('controls become actions of a run', () => {
   const text = (action) => actionsOf(action, [1, 2, 3]).join(';');
   assert.equal(text({ do: 'kill', node: 2 }), 'kill=2');
-  assert.equal(text({ do: 'write', key: 'a b', value: '<b>' }), 'write=a_b,_b_');
+  assert.equal(text({ do: 'write', key: 'a b', value: '蓝,%~' }), 'write=a~20b,蓝~2C~25~7E');
   assert.equal(text({ do: 'cut', from: 1 }), 'cut=1,2;cut=1,3');
   assert.equal(text({ do: 'cut', from: undefined, to: 1 }), 'cut=2,1;cut=3,1');
   assert.equal(text({ do: 'delay', from: 1, to: 2, ms: 300 }), 'delay=1,2,300');

@@ -4,9 +4,12 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import { testControls } from './controls.mjs';
 import { open, startLab, target } from './harness.mjs';
 
 const address = pathToFileURL(path.join(target, 'lab/index.html')).href;
+
+testControls(address, { offline: true });
 
 test('a tour works without a server', async () => {
   const page = await open(`${address}#lab/tour=write,step=1,language=en`, { offline: true });

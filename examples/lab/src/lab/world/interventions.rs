@@ -1,6 +1,6 @@
 //! Carries out the user's interventions.
 
-use crate::view::EventKind::{Fault, Membership, Transfer};
+use crate::view::EventKind::{Fault, Refusal, Transfer};
 use raft_core::RawNode;
 use raft_proto::NodeId;
 
@@ -25,10 +25,7 @@ impl World {
                 }
             }
             Intervention::Resume(id) => self.resume(id),
-            Intervention::Wipe(id) => {
-                self.kill(id);
-                self.nodes.get_mut(&id).into_iter().for_each(Node::wipe);
-            }
+            Intervention::Wipe(id) => self.wipe(id),
             Intervention::Cut(from, Some(to)) => {
                 self.hardware.cut(from, to);
                 self.event(None, Fault, format!("messages from node {from} to node {to} get lost"));
@@ -52,17 +49,17 @@ impl World {
             }
             Intervention::Drop(message) => {
                 let dropped = self.hardware.lose(message);
-                self.event(None, Fault, told(dropped, message, "gets lost"));
+                self.tell_fate(dropped, message, "gets lost");
             }
             Intervention::Hold(message, by) => {
                 let held = self.hardware.hold(message, by);
-                self.event(None, Fault, told(held, message, &format!("takes {by} ms longer")));
+                self.tell_fate(held, message, &format!("takes {by} ms longer"));
             }
             Intervention::Timeout(id) => {
                 if self.running(id).is_some() {
                     let result = self.with(id, |node, effects| node.call(effects, RawNode::campaign));
                     if let Some(Some(Err(why))) = result {
-                        self.event(Some(id), Fault, format!("can't campaign: {why}"));
+                        self.event(Some(id), Refusal, format!("can't campaign: {why}"));
                     }
                 }
             }
@@ -77,7 +74,7 @@ impl World {
             Intervention::Transfer(to) => self.transfer(to),
             Intervention::Add(id) => self.join(id, Task::Add),
             Intervention::AddLearner(id) => self.join(id, Task::AddLearner),
-            Intervention::Remove(id) => self.operator.add(Task::Remove(id)),
+            Intervention::Remove(id) => self.remove(id),
             Intervention::Replace(old, new) => self.join(new, |new| Task::Replace(old, new)),
             Intervention::Set(change, id) => self.set(change, id),
         }
@@ -86,7 +83,7 @@ impl World {
     /// Returns a node that runs and isn't paused. If it doesn't, an event says so.
     fn running(&mut self, id: NodeId) -> Option<&mut Node> {
         if !self.nodes.get(&id).is_some_and(Node::is_active) {
-            self.event(Some(id), Fault, "isn't running");
+            self.event(Some(id), Refusal, "isn't running");
         }
         self.nodes.get_mut(&id).filter(|node| node.is_active())
     }
@@ -95,13 +92,43 @@ impl World {
         self.hardware.crash(id);
         match self.nodes.get_mut(&id) {
             Some(node) => node.kill(),
-            None => self.event(Some(id), Fault, "doesn't exist"),
+            None => self.event(Some(id), Refusal, "doesn't exist"),
         }
+    }
+
+    fn wipe(&mut self, id: NodeId) {
+        self.has_lost_commits |= self.nodes.get(&id).is_some_and(|node| node.view().status.commit > 0);
+        self.kill(id);
+        self.nodes.get_mut(&id).into_iter().for_each(Node::wipe);
+        self.prevent_second_bootstrap();
+    }
+
+    /// Keeps nodes that have all lost their data from bootstrapping again, which would hide the loss. An
+    /// empty disk of the lab has the first configuration, but that of a server has no members.
+    fn prevent_second_bootstrap(&mut self) {
+        if !self.has_lost_commits || self.nodes.values().any(|node| node.view().status.last > 0) {
+            return;
+        }
+        for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+            let state = self.nodes.get(&id).map(|node| (node.raw.is_some(), node.paused));
+            self.kill(id);
+            self.nodes.get_mut(&id).into_iter().for_each(Node::forget_members);
+            if let Some((true, paused)) = state {
+                self.start(id);
+                self.nodes.entry(id).and_modify(|node| node.paused = paused);
+            }
+        }
+    }
+
+    /// Says what happens to a message, if it was in flight.
+    fn tell_fate(&mut self, found: bool, message: u64, what: &str) {
+        let (kind, what) = if found { (Fault, what) } else { (Refusal, "isn't in flight") };
+        self.event(None, kind, format!("message {message} {what}"));
     }
 
     fn resume(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.paused) else {
-            return self.event(Some(id), Fault, "isn't paused");
+            return self.event(Some(id), Refusal, "isn't paused");
         };
         node.paused = false;
         let (writes, messages) = (std::mem::take(&mut node.held_writes), std::mem::take(&mut node.held));
@@ -149,14 +176,23 @@ impl World {
 
     fn transfer(&mut self, to: NodeId) {
         let Some(leader) = self.leader() else {
-            return self.event(None, Transfer, "there is no leader that could transfer its leadership");
+            return self.event(None, Refusal, "there is no leader that could transfer its leadership");
         };
         let result = self.with(leader, |node, effects| node.call(effects, |raw| raw.transfer_leader(to)));
-        let text = match result.flatten() {
-            Some(Err(why)) => format!("can't transfer leadership to node {to}: {why}"),
-            _ => format!("transfers leadership to node {to}"),
+        let (kind, text) = match result.flatten() {
+            Some(Err(why)) => (Refusal, format!("can't transfer leadership to node {to}: {why}")),
+            _ => (Transfer, format!("transfers leadership to node {to}")),
         };
-        self.event(Some(leader), Transfer, text);
+        self.event(Some(leader), kind, text);
+    }
+
+    /// Lets the operator remove a node. The refusal comes at once, unless an earlier change may avert it.
+    fn remove(&mut self, id: NodeId) {
+        let leader = self.leader().and_then(|leader| self.nodes.get(&leader)?.raw.as_ref());
+        match leader.and_then(|leader| Task::Remove(id).why_refused(leader)) {
+            Some(why) if self.operator.is_idle() => self.event(None, Refusal, why),
+            _ => self.operator.add(Task::Remove(id)),
+        }
     }
 
     /// Starts a new node if necessary, and lets the operator make it a member.
@@ -166,12 +202,13 @@ impl World {
         else {
             return self.event(
                 None,
-                Membership,
+                Refusal,
                 format!("the lab has no room for another node (limit {HIGHEST})"),
             );
         };
         if !self.nodes.contains_key(&id) {
             self.create(id, false);
+            self.prevent_second_bootstrap();
         }
         self.operator.add(task(id));
     }
@@ -184,14 +221,9 @@ impl World {
         let ids = self.nodes.keys().copied().filter(|id| only.is_none_or(|only| only == *id));
         for id in ids.collect::<Vec<_>>() {
             if let Some(Err(why)) = self.with(id, |node, effects| node.set(change, effects)) {
-                self.event(Some(id), Fault, format!("refuses the new value of {name}: {why}"));
+                self.event(Some(id), Refusal, format!("refuses the new value of {name}: {why}"));
             }
         }
         self.event(only, Fault, format!("{name} is changed"));
     }
-}
-
-/// Says what happens to a message, if it was in flight.
-fn told(found: bool, message: u64, what: &str) -> String {
-    if found { format!("message {message} {what}") } else { format!("message {message} isn't in flight") }
 }
