@@ -5,7 +5,8 @@
 //! * [`store`]: local reads that a hanging state machine can't turn into a hanging server
 //! * [`keys`]: reads and writes with revisions
 //! * [`pages`]: reads of any number of keys, and their checksum
-//! * [`leases`]: renewals, and the leader's clock
+//! * [`leases`]: their remaining time, and the leader's clock
+//! * [`renewals`]: renewals of leases, which a slow follower passes to the leader
 //! * [`claims`]: the keys of calls that wait for a lock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
@@ -22,6 +23,7 @@ mod leases;
 mod memory;
 mod metrics;
 mod pages;
+mod renewals;
 mod replicated;
 mod room;
 mod space;
@@ -46,11 +48,13 @@ impl Service {
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
         self.measure_memory();
-        let [a, b, c, d, e] = [(); 5].map(|()| self.clone());
+        let [a, b, c, d, e, f] = [(); 6].map(|()| self.clone());
         spawn(async move { a.watch_space().await });
         spawn(async move { b.run_lease_clock().await });
         spawn(async move { c.dispatch_changes().await });
         spawn(async move { d.publish_urls().await });
         spawn(async move { e.remove_orphans().await });
+        spawn(async move { f.forward_renewals().await });
+        spawn(self.clone().serve_renewals());
     }
 }

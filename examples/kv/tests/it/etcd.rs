@@ -14,6 +14,7 @@ mod members;
 mod monitoring;
 mod own_writes;
 mod past_bugs;
+mod renewals;
 mod restore;
 mod rights;
 mod servers;

@@ -1,19 +1,22 @@
 //! Streams of watches, and of renewals of leases.
 
-use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::stream::{FuturesOrdered, StreamExt};
 use raft_etcd::Error;
 use raft_etcd::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchResponse};
 use raft_etcd::wire::Requests;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::api::{Api, decode};
 use super::outlet::{Outlet, PART, encode, weight};
 use crate::server::service::{Charged, Sink, WatchStream};
 
-/// The maximum number of renewals in one write. The next ones are read meanwhile.
+/// The maximum number of renewals in one write, and the number in flight from which no further write begins.
 const RENEWALS: usize = 8_192;
+/// The time for which the renewals of a stream wait for its previous write.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of responses to renewals that are encoded together.
 const REPLIES: usize = 256;
 
@@ -60,24 +63,32 @@ pub(super) async fn watch(api: &Arc<Api>, mut requests: Requests, outlet: &Outle
     }
 }
 
-/// Gives leases their full time again, as long as the client asks for it. All requests that arrive during one
-/// write share the next.
+/// Gives leases their full time again, as long as the client asks for it. The requests that arrive during one
+/// write share the next. If a write is slow, the next one begins beside it, because its leases would run out.
 pub(super) async fn keep_alive(api: &Api, requests: Requests, outlet: &Outlet) -> Result<(), Error> {
     let mut waiting = Waiting { requests, ids: Vec::new(), end: None };
+    let (mut writes, mut in_flight, mut next_write) = (FuturesOrdered::new(), 0, Instant::now());
     loop {
-        while waiting.ids.is_empty() {
-            match waiting.end.take() {
-                Some(end) => return end,
-                None => waiting.read().await,
-            }
+        let may_write = !waiting.ids.is_empty() && in_flight < RENEWALS;
+        if may_write && (writes.is_empty() || Instant::now() >= next_write) {
+            let ids = std::mem::take(&mut waiting.ids);
+            (in_flight, next_write) = (in_flight + ids.len(), Instant::now() + WRITE_INTERVAL);
+            writes.push_back(async move { api.service.renew(&ids).await.map(|renewed| (ids, renewed)) });
+            continue;
         }
-        let ids = std::mem::take(&mut waiting.ids);
-        let mut answered = pin!(renew(api, ids, outlet));
-        loop {
-            tokio::select! {
-                answered = &mut answered => break answered?,
-                () = waiting.read(), if waiting.end.is_none() && waiting.ids.len() < RENEWALS => {}
+        if writes.is_empty()
+            && let Some(end) = waiting.end.take()
+        {
+            return end;
+        }
+        tokio::select! {
+            Some(written) = writes.next() => {
+                let (ids, (revision, ttls)) = written?;
+                in_flight -= ids.len();
+                confirm(api, &ids, revision, &ttls, outlet).await?;
             }
+            () = waiting.read(), if waiting.end.is_none() && waiting.ids.len() < RENEWALS => {}
+            () = sleep_until(next_write), if may_write => {}
         }
     }
 }
@@ -100,8 +111,7 @@ impl Waiting {
     }
 }
 
-async fn renew(api: &Api, ids: Vec<i64>, outlet: &Outlet) -> Result<(), Error> {
-    let (revision, ttls) = api.service.renew(ids.clone()).await?;
+async fn confirm(api: &Api, ids: &[i64], revision: i64, ttls: &[i64], outlet: &Outlet) -> Result<(), Error> {
     let header = api.header_at(revision);
     for (ids, ttls) in ids.chunks(REPLIES).zip(ttls.chunks(REPLIES)) {
         outlet

@@ -1,4 +1,4 @@
-//! Renewals of leases, their remaining time, and the leader's part: it advances their clock.
+//! The remaining time of leases, and the leader's part: it advances their clock.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -54,18 +54,6 @@ fn attached(view: View<'_>, lease: i64) -> Result<Vec<Bytes>, raft_etcd::Error> 
 }
 
 impl Service {
-    /// Gives leases their full time again, all in one write. Returns a revision at which they existed, and
-    /// the time of each in seconds, or 0 if it doesn't exist.
-    pub(in crate::server) async fn renew(&self, ids: Vec<i64>) -> Result<(i64, Vec<i64>), Error> {
-        let deadline = self.deadline();
-        self.await_version(SINCE, deadline).await?;
-        let options = WriteOptions::new().deadline(deadline).idempotent(true).urgent(true);
-        match self.commit(LeaseCommand::Renew(ids).encode(), options).await?.output {
-            Answer::Renewed(renewed) => Ok((renewed.revision, renewed.ttls)),
-            _ => Err(Error::mismatch()),
-        }
-    }
-
     /// Describes a lease. It exists exactly as long as its keys do.
     pub(in crate::server) async fn lease(&self, id: i64, with_keys: bool) -> Result<Option<Alive>, Error> {
         let deadline = self.deadline();

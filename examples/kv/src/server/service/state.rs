@@ -1,6 +1,6 @@
 //! The settings and the parts of the service.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use raft_host::{Host, WriteSnapshot};
 use raft_kv::machine::{Replica, Space};
 use raft_proto::NodeId;
 use slog::Logger;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::capacity::{Gate, Usage};
@@ -89,6 +89,13 @@ pub(in crate::server) trait Sink: Send + Sync {
     fn send(&self, responses: Vec<WatchResponse>);
 }
 
+/// A renewal of leases that this follower hasn't applied in time.
+pub(super) struct Overdue {
+    pub(super) ids: Vec<i64>,
+    /// Receives the leader's result.
+    pub(super) answer: oneshot::Sender<(i64, Vec<i64>)>,
+}
+
 /// The figures about the store that monitoring shows.
 #[derive(Clone, Default)]
 pub(in crate::server) struct Sizes {
@@ -130,6 +137,9 @@ pub(in crate::server) struct Service {
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
+    /// The renewals for the next call to the leader, and the notice that there are some.
+    pub(super) overdue: Mutex<VecDeque<Overdue>>,
+    pub(super) has_overdue: Notify,
 }
 
 impl Service {
@@ -150,6 +160,8 @@ impl Service {
             gate: Mutex::default(),
             watches: Mutex::default(),
             opened: Notify::new(),
+            overdue: Mutex::default(),
+            has_overdue: Notify::new(),
             waiters: watch::Sender::new(()),
             process: fastrand::u64(..),
             settings,
