@@ -11,7 +11,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, program, signal, wait_until};
+use crate::harness::{Cluster, Node, program, request, signal, wait_until};
 use crate::output::Run;
 use crate::tls::certify;
 
@@ -260,4 +260,36 @@ fn the_earliest_expiry_in_the_chain_of_each_port_is_announced() {
     }
     let metric = "\nraft_kv_etcd_certificate_expires_timestamp_seconds ";
     wait_until(metric, || node.get("/metrics").is_ok_and(|response| response.text().contains(metric)));
+}
+
+#[test]
+fn an_expired_certificate_prevents_no_change_of_the_tokens_or_the_ca() {
+    let (files, mut cluster) = (Files::new(), Cluster::new(1, &[]));
+    let (node, tokens) = (&mut cluster.nodes[0], files.path("tokens"));
+    let [own, other] = [&files, &Files::new()].map(|it| fs::read_to_string(it.path("ca")).unwrap());
+    let token = |number: usize| format!("{number:016}");
+    files.use_for(node);
+    files.sign(1, -9..-3);
+    fs::write(&tokens, format!("admin {}", token(0))).unwrap();
+    node.set_argument("--tokens", &tokens);
+    node.start();
+    let status = |number| {
+        let header = format!("Bearer {}", token(number));
+        request(node.http, "GET", "/status", &[("authorization", &header)], b"").map_or(0, |it| it.status)
+    };
+    wait_until("the first token works", || status(0) == 200);
+    for (number, ca) in (1..).zip([format!("{own}{other}"), other.clone(), own]) {
+        fs::write(files.path("ca"), ca).unwrap();
+        fs::write(&tokens, format!("admin {}", token(number))).unwrap();
+        signal("HUP", node.pid());
+        wait_until("the token is revoked", || status(number - 1) == 401);
+    }
+
+    // A certificate that works is still protected from a wrong CA.
+    files.sign(1, -1..20);
+    signal("HUP", node.pid());
+    node.wait_log(&["this node's certificate expires soon"]);
+    fs::write(files.path("ca"), other).unwrap();
+    signal("HUP", node.pid());
+    node.wait_log(&["the old ones stay", "didn't sign this certificate"]);
 }
