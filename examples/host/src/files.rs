@@ -11,7 +11,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 #[cfg(feature = "tls")]
-pub use pem::{earliest_expiry, read_certificates, read_private_key};
+pub use pem::{ca_expiry, earliest_expiry, read_certificates, read_private_key};
 #[cfg(feature = "tls")]
 pub use refusals::explain_tls_error;
 

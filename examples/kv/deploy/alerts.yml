@@ -193,6 +193,7 @@ groups:
         expr: >
           raft_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
           or raft_kv_etcd_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
+          or raft_kv_etcd_client_ca_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires within two weeks. Renew it."
+          summary: "A certificate or CA of {{ $labels.instance }} expires within two weeks. Renew it."

@@ -4,6 +4,7 @@ mod authority;
 mod certificate;
 mod right;
 pub(crate) mod tls;
+mod verifier;
 
 use std::path::Path;
 

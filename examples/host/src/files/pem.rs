@@ -36,6 +36,24 @@ pub fn earliest_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
     chain.iter().filter_map(expiry).min()
 }
 
+/// Returns when the CA that has signed this chain expires, in seconds since 1970. rustls ignores that date,
+/// but Go and OpenSSL refuse the chain afterwards.
+///
+/// The other certificates in `cas` don't count, and of several issues of the CA, the last one does. Returns
+/// `None` if none of them accepts the chain at the time `at`, or if the CA's date can't be read.
+pub fn ca_expiry(chain: &[CertificateDer<'_>], cas: &[CertificateDer<'_>], at: UnixTime) -> Option<u64> {
+    let (own, between) = chain.split_first()?;
+    let own = EndEntityCert::try_from(own).ok()?;
+    let algorithms = crate::crypto_provider().signature_verification_algorithms.all;
+    let has_signed = |ca: &&CertificateDer<'_>| {
+        let Ok(anchor) = webpki::anchor_from_trusted_cert(ca).map(|anchor| [anchor]) else { return false };
+        let allows =
+            |usage| own.verify_for_usage(algorithms, &anchor, between, at, usage, None, None).is_ok();
+        allows(KeyUsage::client_auth()) || allows(KeyUsage::server_auth())
+    };
+    cas.iter().filter(has_signed).map(|ca| earliest_expiry(std::slice::from_ref(ca))).max()?
+}
+
 /// Reads the private key in a file in the PEM format.
 ///
 /// # Errors

@@ -22,6 +22,8 @@ pub fn explain_tls_error(error: &(dyn Error + 'static)) -> String {
                 "isn't of X.509 version 3; sign it again with an extension, for example by adding \
                  `-extfile <(echo basicConstraints=CA:FALSE)` to `openssl x509 -req`"
             }
+            // A verifier of the service has its own words.
+            None => return other.0.to_string(),
             _ => &format!("breaks a rule of X.509 ({other}); issue it again with only the usual extensions"),
         },
         Refusal::UnsupportedSignatureAlgorithmContext { .. }

@@ -75,7 +75,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Returns when this node's certificate expires, in seconds since 1970.
+    /// Returns when this node's certificate or its CA expires, in seconds since 1970.
     pub(crate) fn certificate_expires(&self) -> Option<u64> {
         self.tls()?.expires()
     }

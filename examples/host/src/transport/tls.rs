@@ -76,14 +76,14 @@ impl Tls {
             let path = path.display().to_string();
             move |error: rustls::Error| format!("{path}: {}", explain_tls_error(&error))
         };
-        let mut roots = RootCertStore::empty();
-        for cert in read_certificates(&files.ca)? {
-            roots.add(cert).map_err(failed(&files.ca))?;
+        let (mut roots, cas) = (RootCertStore::empty(), read_certificates(&files.ca)?);
+        for cert in &cas {
+            roots.add(cert.clone()).map_err(failed(&files.ca))?;
         }
         let (roots, own, key) =
             (Arc::new(roots), read_certificates(&files.cert)?, read_private_key(&files.key)?);
         let provider = crypto_provider();
-        let certificate = Certificate::new(files, own.clone(), &roots, &provider)?;
+        let certificate = Certificate::new(files, own.clone(), &cas, &roots, &provider)?;
         let client = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(failed(&files.cert))?
@@ -123,9 +123,9 @@ impl Tls {
         self.certificate.check(&name(id), UnixTime::now())
     }
 
-    /// Returns when the certificate expires, in seconds since 1970.
+    /// Returns when the certificate or its CA expires, in seconds since 1970.
     pub(crate) fn expires(&self) -> Option<u64> {
-        self.certificate.expires()
+        self.certificate.expires().into_iter().chain(self.certificate.ca_expires()).min()
     }
 
     /// Encrypts a connection to a node, and checks that it reached this node.
@@ -152,13 +152,22 @@ pub(crate) fn belongs_to(cert: &CertificateDer<'_>, id: NodeId) -> bool {
         .is_ok_and(|cert| cert.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Logs once a day if other nodes refuse the certificate of this node, or will soon. Ends with the sender.
+/// Logs once a day if other nodes refuse the certificate of this node, or if it or its CA expires soon. Ends
+/// with the sender.
 pub(crate) async fn remind(id: NodeId, mut current: watch::Receiver<Option<Arc<Tls>>>, log: Logger) {
     loop {
         let Some(tls) = current.borrow_and_update().clone() else { return };
-        let left = tls
-            .expires()
-            .map_or(Duration::MAX, |at| Duration::from_secs(at.saturating_sub(UnixTime::now().as_secs())));
+        let now = UnixTime::now().as_secs();
+        let [left, ca_left] = [tls.certificate.expires(), tls.certificate.ca_expires()]
+            .map(|end| end.map_or(Duration::MAX, |end| Duration::from_secs(end.saturating_sub(now))));
+        let (is_ca_soon, ca_pause) = certificate::reminder(ca_left);
+        // The nodes keep accepting each other, because a refusal would stop a cluster that works.
+        if ca_left.is_zero() {
+            warn!(log, "the CA of this node's certificate has expired");
+        } else if is_ca_soon {
+            let days = ca_left.as_secs() / 86_400;
+            warn!(log, "the CA of this node's certificate expires soon"; "days_left" => days);
+        }
         let (soon, pause) = certificate::reminder(left);
         match tls.check(id) {
             Err(reason) => error!(log, "other nodes refuse this node's certificate"; "reason" => %reason),
@@ -169,7 +178,7 @@ pub(crate) async fn remind(id: NodeId, mut current: watch::Receiver<Option<Arc<T
         }
         tokio::select! {
             changed = current.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(pause.min(ca_pause)) => {}
         }
     }
 }

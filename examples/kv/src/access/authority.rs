@@ -22,6 +22,7 @@ use webpki::EndEntityCert;
 
 use super::certificate::Certificate;
 use super::right::{Grant, Right};
+use super::verifier::Verifier;
 
 /// The number of authorities that this process has loaded.
 static LOADED: AtomicU64 = AtomicU64::new(0);
@@ -41,7 +42,7 @@ pub(crate) struct Trust<'a> {
 /// See the [module](self).
 pub(crate) struct Authority {
     number: u64,
-    pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    pub(super) verifier: Arc<Verifier>,
     grants: Vec<Grant>,
     /// The right of a certificate to which no other rule applies.
     otherwise: Option<Right>,
@@ -71,19 +72,25 @@ impl Authority {
             }
         }
         let mut roots = RootCertStore::empty();
-        for cert in certs {
-            roots.add(cert).map_err(|error| format!("{}: {error}", path.display()))?;
+        for cert in &certs {
+            roots.add(cert.clone()).map_err(|error| format!("{}: {error}", path.display()))?;
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
         let verifier = if is_required { verifier } else { verifier.allow_unauthenticated() };
+        let verifier = verifier.build().map_err(|error| format!("{}: {error}", path.display()))?;
         let trusts_all = of_clients.is_some() && grants.is_empty();
         Ok(Some(Authority {
             number: LOADED.fetch_add(1, Ordering::Relaxed),
-            verifier: verifier.build().map_err(|error| format!("{}: {error}", path.display()))?,
+            verifier: Arc::new(Verifier::new(verifier, certs)),
             grants: grants.to_vec(),
             otherwise: granted(grants, "*").or(trusts_all.then_some(Right::Admin)),
             is_strict: of_clients.is_some() || is_required || !grants.is_empty(),
         }))
+    }
+
+    /// Returns when the first CA that clients use expires, in seconds since 1970.
+    pub(crate) fn expires(&self) -> Option<u64> {
+        self.verifier.expires()
     }
 
     /// Returns the right that a certificate gives. Verifies it again, because its connection may be older

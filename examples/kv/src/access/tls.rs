@@ -15,7 +15,7 @@ use super::authority::Authority;
 
 fn config(cert: &Path, key: &Path, clients: Option<&Authority>) -> Result<ServerConfig, String> {
     let (chain, secret) = (read_certificates(cert)?, read_private_key(key)?);
-    let clients = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |it| it.verifier.clone());
+    let clients = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |it| it.verifier.clone() as _);
     let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
     let config = config.and_then(|it| it.with_client_cert_verifier(clients).with_single_cert(chain, secret));
     let (cert, key) = (cert.display(), key.display());

@@ -34,6 +34,11 @@ fn certificates() -> TempDir {
         params.extended_key_usages = vec![ServerAuth];
     });
     issue("expired", Some(&etcd), |params| params.not_after = date_time_ymd(2001, 1, 1));
+    let old = issue("old", None, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(2001, 1, 1);
+    });
+    issue("orphan", Some(&old), |params| params.extended_key_usages = vec![ClientAuth]);
     for client in ["apiserver", "other"] {
         issue(client, Some(&etcd), |params| params.extended_key_usages = vec![ClientAuth]);
     }
@@ -115,6 +120,34 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
         wait_until("the other client writes", || status(dir, addr, Some("other"), put) == Some(200));
         assert_eq!(status(dir, addr, Some("apiserver"), range), Some(403));
     }
+}
+
+#[test]
+fn the_clients_of_an_expired_ca_are_refused_and_reported() {
+    let (files, addr, put) = (certificates(), free_addr(), "POST /v3/kv/put");
+    let (dir, mut cluster) = (files.path(), Cluster::new(1, &["--anonymous"]));
+    let both = ["old.pem", "etcd.pem"].map(|name| fs::read_to_string(dir.join(name)).unwrap());
+    fs::write(dir.join("both.pem"), both.concat()).unwrap();
+    let node = &mut cluster.nodes[0];
+    let flags = format!(
+        "--etcd-addr {addr} --etcd-cert server.pem --etcd-key server-key.pem --etcd-client-ca both.pem"
+    );
+    flags.split(' ').for_each(|flag| node.add_flag(flag));
+    node.run_before("sh", &format!("cd {}", dir.display()));
+    node.start();
+    let reports_old = || {
+        let metrics = node.get("/metrics").unwrap();
+        metrics.text().contains("\nraft_kv_etcd_client_ca_expires_timestamp_seconds 978307200\n")
+    };
+    wait_until("the client writes", || status(dir, addr, Some("apiserver"), put) == Some(200));
+    assert!(!reports_old(), "no client uses the old CA");
+    assert_eq!(status(dir, addr, Some("orphan"), put), None);
+    node.wait_log(&["refused a client's certificate", "the certificate's CA has expired"]);
+    assert!(reports_old());
+
+    fs::write(dir.join("both.pem"), &both[0]).unwrap();
+    signal("HUP", node.pid());
+    node.wait_log(&["a CA of etcd's clients expires soon"]);
 }
 
 #[test]

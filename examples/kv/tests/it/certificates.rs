@@ -96,7 +96,13 @@ struct Files {
 
 impl Files {
     fn new() -> Files {
+        Files::with_ca_for(36_500)
+    }
+
+    /// Creates an authority that expires this many days from now.
+    fn with_ca_for(days: i64) -> Files {
         let mut params = CertificateParams::default();
+        params.not_after = date_time_ymd(1970, 1, 1) + from_now(days * DAY);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -112,10 +118,7 @@ impl Files {
     fn sign_for(&self, names: &[&str], seconds: Range<i64>) {
         let mut params =
             CertificateParams::new(Vec::from_iter(names.iter().map(|it| it.to_string()))).unwrap();
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-        let date = |seconds: i64| {
-            date_time_ymd(1970, 1, 1) + Duration::from_secs(now.checked_add_signed(seconds).unwrap())
-        };
+        let date = |seconds| date_time_ymd(1970, 1, 1) + from_now(seconds);
         (params.not_before, params.not_after) = (date(seconds.start), date(seconds.end));
         let key = KeyPair::generate().unwrap();
         fs::write(self.path("cert"), params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();
@@ -140,6 +143,12 @@ impl Files {
 }
 
 const DAY: i64 = 86_400;
+
+/// Returns the time since 1970 at this many seconds from now.
+fn from_now(seconds: i64) -> Duration {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+    Duration::from_secs(now.checked_add_signed(seconds).unwrap())
+}
 
 #[test]
 fn a_check_refuses_certificates_that_other_nodes_refuse() {
@@ -292,4 +301,34 @@ fn an_expired_certificate_prevents_no_change_of_the_tokens_or_the_ca() {
     fs::write(files.path("ca"), other).unwrap();
     signal("HUP", node.pid());
     node.wait_log(&["the old ones stay", "didn't sign this certificate"]);
+}
+
+#[test]
+fn the_expiry_of_the_ca_in_use_is_announced_and_stops_no_node() {
+    for (days, warning) in [(3, "certificate expires soon"), (-3, "certificate has expired")] {
+        let (files, mut cluster) = (Files::with_ca_for(days), Cluster::new(2, &[]));
+        // All three have the same name.
+        let cas = [&Files::with_ca_for(-9), &files, &Files::new()];
+        fs::write(files.path("ca"), cas.map(|it| fs::read_to_string(it.path("ca")).unwrap()).concat())
+            .unwrap();
+        files.sign_for(&["node-1.raft", "node-2.raft"], -DAY..90 * DAY);
+        for node in &mut cluster.nodes {
+            files.use_for(node);
+            node.serve_etcd();
+            for kind in ["cert", "key"] {
+                node.set_argument(&format!("--etcd-{kind}"), files.path(kind));
+            }
+        }
+        cluster.start_all();
+        let leader = cluster.leader();
+        let node = &cluster.nodes[leader];
+        node.wait_log(&[&format!("the CA of this node's {warning}")]);
+        let metrics = node.get("/metrics").unwrap();
+        for name in ["raft_certificate", "raft_kv_etcd_certificate"] {
+            let name = format!("{name}_expires_timestamp_seconds ");
+            let end = metrics.text().lines().find_map(|line| line.strip_prefix(&name)).unwrap();
+            let expected = from_now(days * DAY).as_secs();
+            assert!(end.parse::<u64>().unwrap().abs_diff(expected) < 3_600, "{name}{end}, not {expected}");
+        }
+    }
 }

@@ -122,7 +122,7 @@ fn metrics(host: Host<Untyped>) -> Boxed<'static, Option<Registry>> {
             host.node.transport.round_trips.times.clone(),
         );
         if let Some(at) = host.node.transport.certificate_expires() {
-            let help = "When this node's certificate expires, in seconds since 1970";
+            let help = "When this node's certificate or its CA expires, in seconds since 1970";
             all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));
         }
         if host.group.id == GroupId::FIRST {

@@ -11,7 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError as Refusal, Error, RootCertStore};
 
-use crate::files::{CertificateError, TlsFiles, earliest_expiry, explain_tls_error};
+use crate::files::{CertificateError, TlsFiles, ca_expiry, earliest_expiry, explain_tls_error};
 
 /// The time before the end of a certificate from which the log warns.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -23,6 +23,8 @@ pub(super) struct Certificate {
     files: TlsFiles,
     /// The certificate, and those between it and the authority.
     chain: Vec<CertificateDer<'static>>,
+    /// When the CA that has signed it expires, in seconds since 1970.
+    ca_expires: Option<u64>,
     /// Verifies the other side of an outgoing connection.
     of_servers: Arc<WebPkiServerVerifier>,
     /// Verifies the other side of an incoming connection.
@@ -35,14 +37,18 @@ impl Certificate {
     pub(super) fn new(
         files: &TlsFiles,
         chain: Vec<CertificateDer<'static>>,
+        cas: &[CertificateDer<'static>],
         roots: &Arc<RootCertStore>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Certificate, String> {
         let failed = |error| format!("{}: {error}", files.ca.display());
         let of_servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let of_clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+        // The chain may not be valid yet, or no longer, but it is in its last second.
+        let last = earliest_expiry(&chain).map(|end| UnixTime::since_unix_epoch(Duration::from_secs(end)));
         Ok(Certificate {
             files: files.clone(),
+            ca_expires: last.and_then(|last| ca_expiry(&chain, cas, last)),
             chain,
             of_servers: of_servers.build().map_err(failed)?,
             of_clients: of_clients.build().map_err(failed)?,
@@ -119,6 +125,10 @@ impl Certificate {
     /// Returns when the certificate or an intermediate one expires, in seconds since 1970.
     pub(super) fn expires(&self) -> Option<u64> {
         earliest_expiry(&self.chain)
+    }
+
+    pub(super) fn ca_expires(&self) -> Option<u64> {
+        self.ca_expires
     }
 }
 

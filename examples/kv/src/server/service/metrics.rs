@@ -45,9 +45,11 @@ impl Service {
             ("raft_kv_full", "Whether puts fail for lack of space", is_full.into()),
         ];
         let limit = self.is_limited(&space).then_some(space.limit);
-        let expires = self.settings.credentials.borrow().etcd_expires;
+        let credentials = self.settings.credentials.borrow().clone();
+        let (expires, ca_expires) = (credentials.etcd_expires, credentials.client_ca_expires());
         let sometimes = [
             ("raft_kv_etcd_certificate_expires_timestamp_seconds", "When --etcd-cert expires", expires),
+            ("raft_kv_etcd_client_ca_expires_timestamp_seconds", "When a CA of clients expires", ca_expires),
             ("etcd_server_quota_backend_bytes", "Limit on the size of the keys and values", limit),
             ("raft_kv_capacity_bytes", "Room of the voters for keys, values and history", usage.capacity),
             ("process_resident_memory_bytes", "Size of the process in memory", resident_memory()),

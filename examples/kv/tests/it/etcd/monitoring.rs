@@ -89,7 +89,7 @@ fn the_alerts_and_the_dashboard_use_only_metrics_that_are_served() {
         let is_metric =
             |word: &&str| ["etcd_", "raft_", "grpc_server_"].iter().any(|it| word.starts_with(it));
         // These servers have no certificates.
-        let names: Vec<&str> = words.filter(is_metric).filter(|name| !name.contains("certificate")).collect();
+        let names: Vec<&str> = words.filter(is_metric).filter(|name| !name.contains("_expires_")).collect();
         assert!(names.len() >= 5);
         for name in names {
             assert!(
