@@ -159,7 +159,8 @@ groups:
       - alert: RaftKvCallsFail
         expr: |
           sum by (job, instance) (rate(grpc_server_handled_total{
-            job=~".*raft-kv.*", grpc_code=~"Unavailable|ResourceExhausted|Internal|Unknown"}[5m]))
+            job=~".*raft-kv.*",
+            grpc_code=~"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|Unknown"}[5m]))
           > 0.05 * sum by (job, instance) (rate(grpc_server_handled_total[5m]))
         for: 10m
         labels: { severity: warning }

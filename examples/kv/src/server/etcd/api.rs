@@ -89,6 +89,8 @@ pub(super) struct Caller {
     pub(super) needs_leader: bool,
     /// Whether its request must change nothing, whatever its right.
     pub(super) only_reads: bool,
+    /// The time for which it waits.
+    pub(super) timeout: Option<Duration>,
     /// The time at which it gives up, if that is before the server's own timeout.
     pub(super) deadline: Option<ClientDeadline>,
 }
@@ -107,6 +109,7 @@ impl Caller {
             certified,
             needs_leader: has("hasleader") || has("grpc-metadata-hasleader"),
             only_reads: false,
+            timeout: waits,
             deadline: waits.filter(|it| *it < service.settings.request_timeout).map(ClientDeadline::after),
         }
     }

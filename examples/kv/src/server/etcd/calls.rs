@@ -104,7 +104,7 @@ pub(super) async fn start(
     requests: Requests,
     form: Form,
 ) -> Result<Replies, Error> {
-    let mut counted = Counted::begin(method);
+    let mut counted = Counted::begin(method, caller.timeout);
     let deadline = caller.deadline;
     let started = start_counted(api, method, caller, requests, form, &mut counted).await;
     let started = conclude(deadline, started).await;

@@ -4,7 +4,7 @@
 use std::fmt::{self, Write};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raft_etcd::{Code, Error};
 
@@ -94,22 +94,27 @@ static ROWS: [Row; METHODS.len()] = [const {
     }
 }; METHODS.len()];
 
-/// A call in progress. It counts as cancelled if it is dropped before its [end](Counted::end).
-pub(in crate::server) struct Counted(Option<(&'static Row, Instant)>);
+/// A call in progress. If it is dropped before its [end](Counted::end), its client has cancelled it.
+pub(in crate::server) struct Counted {
+    call: Option<(&'static Row, Instant)>,
+    /// The time for which the client waits.
+    timeout: Option<Duration>,
+}
 
 impl Counted {
     /// Counts the start of a call. `method` has the names of the service and the method: `KV/Range`.
-    pub(in crate::server) fn begin(method: &str) -> Counted {
+    pub(in crate::server) fn begin(method: &str, timeout: Option<Duration>) -> Counted {
         let found = METHODS.iter().zip(&ROWS).find(|((name, ..), _)| *name == method);
-        Counted(found.map(|(_, row)| {
+        let call = found.map(|(_, row)| {
             row.started.fetch_add(1, Relaxed);
             (row, Instant::now())
-        }))
+        });
+        Counted { call, timeout }
     }
 
     /// Moves the count to the result, for a task that continues the call.
     pub(in crate::server) fn take(&mut self) -> Counted {
-        Counted(self.0.take())
+        Counted { call: self.call.take(), timeout: self.timeout }
     }
 
     /// Counts the end of the call.
@@ -118,7 +123,7 @@ impl Counted {
     }
 
     fn count(&mut self, code: usize) {
-        let Some((row, start)) = self.0.take() else { return };
+        let Some((row, start)) = self.call.take() else { return };
         let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
         let bucket = row.buckets.get(BOUNDS.partition_point(|bound| *bound < micros));
         for counter in row.handled.get(code).into_iter().chain(bucket) {
@@ -130,7 +135,12 @@ impl Counted {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.count(Code::Cancelled as usize);
+        // A client also cancels a call at its deadline. Its clock began before the call got here.
+        let is_late = |((_, start), timeout): ((_, Instant), Duration)| start.elapsed() >= timeout / 4 * 3;
+        let has_timed_out = self.call.zip(self.timeout).is_some_and(is_late);
+        let code =
+            if has_timed_out { Error::DEADLINE_EXCEEDED.status() as usize } else { Code::Cancelled as usize };
+        self.count(code);
     }
 }
 

@@ -1,8 +1,13 @@
 //! Checks the probes and the metrics on etcd's port.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use super::servers::{READER, Servers};
+use raft_etcd::messages::PutResponse;
+
+use super::calls::put_request;
+use super::servers::{ADMIN, READER, Servers};
+use crate::grpc::Grpc;
 use crate::harness::{request, wait_for, wait_until};
 
 /// Returns the status and the body for a client that may read.
@@ -99,4 +104,26 @@ fn the_alerts_and_the_dashboard_use_only_metrics_that_are_served() {
         }
     }
     assert_eq!(metric(&served, "process_resident_memory_bytes").is_some(), cfg!(target_os = "linux"));
+}
+
+#[test]
+fn a_call_that_its_client_cancels_at_the_deadline_counts_as_failed() {
+    let mut servers = Servers::start(2, &["--request-timeout-ms", "60000"]);
+    servers.cluster.nodes[1].kill();
+    let (addr, connection) = (servers.addrs[0], Grpc::connect(servers.addrs[0]));
+    let count = |name: &str, code: &str| {
+        metric(&probe(addr, "/metrics").1, &format!(r#"grpc_server_{name}_total{{{code}grpc_method="Put""#))
+    };
+    for (number, timeout, waited, code) in
+        [(1.0, "2S", 1_500, "DeadlineExceeded"), (2.0, "1H", 0, "Canceled")]
+    {
+        let call = connection.try_open("KV/Put", &[("token", ADMIN), ("grpc-timeout", timeout)]).unwrap();
+        let mut call = call.with_last(&put_request("k", "v"));
+        wait_until("the call has begun", || count("started", "") == Some(number));
+        assert!(!matches!(call.next_within::<PutResponse>(Duration::from_millis(waited)), Some(Ok(_))));
+        drop(call);
+        wait_until(code, || count("handled", &format!(r#"grpc_code="{code}","#)) == Some(1.0));
+    }
+    let (_, alert) = include_str!("../../../deploy/alerts.yml").split_once("RaftKvCallsFail").unwrap();
+    assert!(alert.split_once("alert:").unwrap().0.contains("|DeadlineExceeded|"));
 }
