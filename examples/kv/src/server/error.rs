@@ -11,6 +11,8 @@ use raft_host::{View, WriteError};
 pub(super) enum Error {
     /// Nothing was done, because no leader is known or reachable.
     NoLeader(String),
+    /// Nothing was done, because this node is empty, catches up or replays its log.
+    NoData,
     /// Nothing was done, because this node isn't a member of the cluster.
     Removed,
     /// A write failed. The error says whether it may still take effect.
@@ -49,6 +51,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::NoLeader(why) => f.write_str(why),
+            Error::NoData => f.write_str("this node doesn't have the data yet; use another node"),
             Error::Removed => f.write_str("this node is not a member of the cluster"),
             Error::Write(error) => error.fmt(f),
             Error::Read(ReadError::LeasesAreOff) => {

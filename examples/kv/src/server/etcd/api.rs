@@ -145,6 +145,7 @@ impl From<Unserved> for Error {
     fn from(error: Unserved) -> Error {
         match error {
             Unserved::Refused(error) => error,
+            Unserved::NoData => Error::new(Code::Unavailable, error.to_string()),
             Unserved::Removed => Error::MEMBER_REMOVED,
             Unserved::Busy | Unserved::Write(WriteError::Overloaded) => Error::TOO_MANY_REQUESTS,
             Unserved::Full | Unserved::NoRoom(_) | Unserved::Write(WriteError::DiskFull) => Error::NO_SPACE,
@@ -152,9 +153,7 @@ impl From<Unserved> for Error {
             Unserved::Read(ReadError::TimedOut) => Error::TIMEOUT,
             Unserved::NoLeader(_)
             | Unserved::Read(_)
-            | Unserved::Write(
-                WriteError::NotProposed(_) | WriteError::CatchingUp | WriteError::Superseded { .. },
-            ) => Error::NO_LEADER,
+            | Unserved::Write(WriteError::NotProposed(_) | WriteError::Superseded { .. }) => Error::NO_LEADER,
             Unserved::Write(_) => Error::TIMEOUT_LEADER_FAILED,
         }
     }

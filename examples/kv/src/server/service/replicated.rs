@@ -26,11 +26,10 @@ impl Service {
     ) -> Result<(), Error> {
         while self.node.command_version() < version {
             if Instant::now() >= deadline {
-                let view = self.node.view();
                 let text = "the cluster hasn't enabled this command yet: start and upgrade all members, and \
                     end a hold with `raft-kv upgrade confirm`";
                 let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
-                return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
+                return Err(Box::pin(self.explain(false, outdated)).await);
             }
             sleep_until(deadline.min(Instant::now() + AGAIN)).await;
         }
@@ -56,9 +55,10 @@ impl Service {
                 self.settings.monitor.committed(start.elapsed());
                 Ok(written)
             }
+            Err(WriteError::CatchingUp) => Err(Error::NoData),
             Err(error @ (WriteError::NotProposed(_) | WriteError::Superseded { .. })) => {
-                Err(self
-                    .explain(error == WriteError::NotProposed(ProposeError::NoLeader), Error::Write(error)))
+                let found_no_leader = error == WriteError::NotProposed(ProposeError::NoLeader);
+                Err(Box::pin(self.explain(found_no_leader, Error::Write(error))).await)
             }
             Err(error) => Err(Error::Write(error)),
         }
@@ -91,7 +91,8 @@ impl Service {
         }
         let confirmed =
             self.node.confirm_with(ReadOptions::new(consistency).deadline(deadline).fail_fast(true));
-        confirmed.await.map_err(|error| self.explain(error == ReadError::NoLeader, Error::Read(error)))
+        let Err(error) = confirmed.await else { return Ok(()) };
+        Err(Box::pin(self.explain(error == ReadError::NoLeader, Error::Read(error))).await)
     }
 
     /// Checks that this node has the cluster's data, however old.
@@ -100,7 +101,7 @@ impl Service {
             ReadOptions::new(Consistency::Stale).deadline(deadline.min(Instant::now() + DATA_TIMEOUT));
         self.node.confirm_with(options).await.map_err(|error| match error {
             ReadError::MachineFailed { .. } => Error::Read(error),
-            _ => Error::NoLeader("this node doesn't have the data yet; use another node".to_owned()),
+            _ => Error::NoData,
         })
     }
 
@@ -113,9 +114,11 @@ impl Service {
     }
 
     /// Names the node's condition if that is why a request had no effect.
-    fn explain(&self, found_no_leader: bool, error: Error) -> Error {
+    async fn explain(&self, found_no_leader: bool, error: Error) -> Error {
+        let lacks_data = matches!(self.confirm_stale(Instant::now()).await, Err(Error::NoData));
         match self.node.view() {
             _ if self.node.is_removed() => Error::Removed,
+            view if lacks_data && view.leader.is_some() => Error::NoData,
             view if found_no_leader || view.leader.is_none() => Error::no_leader(view),
             _ => error,
         }

@@ -10,7 +10,7 @@ use super::calls::{local_range, range, txn, watch_from, with_first};
 use super::client::retry;
 use super::servers::{ADMIN, Servers};
 use crate::grpc::{Code, Status};
-use crate::harness::{request, wait_for, wait_until};
+use crate::harness::{Cluster, STEADY, request, wait_for, wait_until};
 
 fn is_no_leader(status: &Status) -> bool {
     (status.code(), status.message()) == (Code::Unavailable, "etcdserver: no leader")
@@ -159,4 +159,30 @@ fn a_slow_write_exceeds_its_clients_deadline_and_does_not_blame_the_leader() {
     servers.cluster.nodes[1 - leader].pause();
     let hasty = servers.clients[leader].with("grpc-timeout", "200m");
     assert_exceeds_deadline(|| hasty.try_put("k", "v").err());
+}
+
+#[test]
+fn an_empty_node_that_has_a_leader_says_that_it_lacks_the_data() {
+    let mut cluster = Cluster::new(3, &[&STEADY[..], &["--request-timeout-ms", "300"]].concat());
+    let etcd = cluster.serve_etcd()[2];
+    cluster.start_led_by_first();
+    cluster.nodes[0].write("/kv/k", "v");
+    cluster.nodes[2].kill();
+    cluster.nodes[2].wipe();
+    // The leader sends heartbeats, and never learns that the node needs its data.
+    cluster.nodes[0].inject(r#"{"links": [{"kind": "cut", "from": 3, "to": 1}]}"#);
+    wait_until("the link is cut", || cluster.nodes[0].get("/faults").unwrap().text().contains("cut"));
+    cluster.nodes[2].start();
+    let node = &cluster.nodes[2];
+    node.wait_status("the node knows its leader", |status| status["leader"] == 1);
+    for (addr, method, target, body) in [
+        (node.http, "PUT", "/kv/k", "v"),
+        (node.http, "GET", "/kv/k", ""),
+        (etcd, "POST", "/v3/kv/put", r#"{"key":"aw=="}"#),
+        (etcd, "POST", "/v3/kv/range", r#"{"key":"aw=="}"#),
+    ] {
+        let response = request(addr, method, target, &[], body.as_bytes()).unwrap();
+        let (status, text) = (response.status, response.text());
+        assert!(status == 503 && text.contains("doesn't have the data yet"), "{method} {target}: {text}");
+    }
 }
