@@ -48,7 +48,10 @@ pub(super) fn router(api: &Arc<Api>) -> Router {
         .route("/status", get(bind(api, monitoring::status)))
         // HAProxy probes with OPTIONS by default.
         .route("/health", get(bind(api, monitoring::health)).options(bind(api, monitoring::health)))
-        .route("/cluster/health", get(bind(api, monitoring::cluster_health)))
+        .route(
+            "/cluster/health",
+            get(bind(api, monitoring::cluster_health)).options(bind(api, monitoring::cluster_health)),
+        )
         .route("/ready", get(bind(api, monitoring::ready)).options(bind(api, monitoring::ready)))
         .route("/metrics", get(bind(api, monitoring::metrics)))
         .route("/backup", get(bind(api, backup::download)))

@@ -149,7 +149,7 @@ fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
 
 #[test]
 fn a_server_warns_by_the_size_that_its_operator_states() {
-    let cluster = Cluster::start(1, &["--max-disk-bytes", "32MiB"]);
+    let cluster = Cluster::start(1, &["--max-disk-bytes", "32768KiB"]);
     let node = &cluster.nodes[0];
     let warns = || node.get("/health").unwrap().text().contains("enlarge the volume (stated as 32 MiB)");
     assert!(!warns());

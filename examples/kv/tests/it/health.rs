@@ -1,6 +1,6 @@
 //! The probes and commands that show the health of a node and of its cluster.
 
-use crate::harness::{Cluster, Node, program, wait_for, wait_until};
+use crate::harness::{Cluster, Node, program, request, wait_for, wait_until};
 use crate::output::Run;
 
 /// Repeats a command until it ends with this code and prints these words.
@@ -150,6 +150,8 @@ fn the_default_probe_of_haproxy_gets_the_status_of_a_get() {
         }
     };
     expect("200");
+    let response = request(http, "OPTIONS", "/cluster/health", &[], b"").unwrap();
+    assert!(response.status == 200 && response.json()["members"].is_array(), "{response:?}");
     cluster.nodes[1].kill();
     expect("503");
 }

@@ -36,7 +36,7 @@ fn needed(method: &Method, path: &str) -> Option<Right> {
     match path {
         "/health" | "/ready" => None,
         "/set" => Some(Right::Write),
-        _ if method == Method::GET || method == Method::HEAD => Some(Right::Read),
+        _ if [Method::GET, Method::HEAD, Method::OPTIONS].contains(method) => Some(Right::Read),
         "/restore" => Some(Right::Write),
         _ if path.starts_with("/kv") => Some(Right::Write),
         _ => Some(Right::Admin),
@@ -59,6 +59,7 @@ mod tests {
         for (method, path, allowed) in [
             (Method::GET, "/kv/x", "rwa"),
             (Method::GET, "/status", "rwa"),
+            (Method::OPTIONS, "/cluster/health", "rwa"),
             (Method::GET, "/set", "wa"),
             (Method::PUT, "/kv/x", "wa"),
             (Method::PUT, "/restore", "wa"),
