@@ -9,7 +9,7 @@ use raft_kv::view::{EventKind, Frame, Node, NodeState};
 use serde_json::{Value, json};
 
 use crate::cluster_command::Command;
-use crate::harness::{Cluster, Response, program, request, signal, wait_until};
+use crate::harness::{Cluster, Response, program, request, signal, wait_ok, wait_until};
 use crate::watch::{Frames, state};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -43,6 +43,17 @@ impl Page {
     fn order(&self, body: &Value) {
         let answer = self.post("/faults", body);
         assert_eq!(answer.status, 200, "{body}: {}", answer.text());
+    }
+
+    /// Makes a node the leader. It may lead already, because it has won an election, or because a transfer
+    /// with an unknown outcome has taken effect.
+    fn transfer(&self, to: u64) {
+        wait_ok("leadership is transferred", || {
+            let response = self.post("/transfer", &json!({ "to": to }));
+            let (status, text) = (response.status, response.text());
+            let leads = status == 200 || (status == 409 && text.contains("already the leader"));
+            if leads { Ok(()) } else { Err(format!("the last response was {status}: {text}")) }
+        });
     }
 
     fn faults(&self) -> Value {
@@ -222,9 +233,9 @@ fn members_and_leaders_can_be_changed() {
         (0..10).any(|_| page.frames.next().messages.iter().any(asks))
     });
 
-    wait_until("leadership is transferred", || {
-        page.post("/transfer", &json!({ "to": follower })).status == 200
-    });
+    page.transfer(follower);
+    // On a busy machine, the node may also lead before the first request.
+    page.transfer(follower);
     page.frames.until("it leads", |frame| leader(frame).is_some_and(|node| node.status.id == follower));
 
     page.order(&json!({ "do": "add" }));
