@@ -57,6 +57,25 @@ fn every_node_names_the_way_out_after_two_of_three_disks_are_lost() {
 }
 
 #[test]
+fn every_node_names_the_way_out_after_two_disks_are_lost_under_a_running_leader() {
+    let mut cluster = Cluster::start(3, &["--election-ticks", "25"]);
+    expect(&cluster.nodes[0], "health --cluster", 0, "survives 1 more failure");
+    for node in &cluster.nodes {
+        node.wait_status("the directories are recorded", |it| it["cluster_uid"].is_string());
+    }
+    let followers = cluster.followers();
+    followers.iter().for_each(|at| cluster.nodes[*at].kill());
+    for at in followers {
+        cluster.nodes[at].wipe();
+        cluster.nodes[at].start();
+    }
+    for node in &cluster.nodes {
+        expect(node, "health", 4, "recover a new cluster");
+        expect(node, "health --cluster", 4, "too many voters have lost their data");
+    }
+}
+
+#[test]
 fn monitoring_responds_while_the_state_machine_hangs() {
     let mut cluster = Cluster::start(1, &["--request-timeout-ms", "1000"]);
     let node = &mut cluster.nodes[0];

@@ -24,6 +24,8 @@ use stages::Stages;
 
 /// The way out after the loss of a majority.
 const RECOVER: &str = "keep all data directories, and recover a new cluster from those that have data";
+/// The condition for it, on a node that can't tell what the others have.
+const IF_LOST: &str = "if a majority of the voters has lost its data";
 
 /// The facts from which the health of a group follows, at one moment.
 pub(crate) struct Diagnosis<'a, S> {
@@ -183,18 +185,34 @@ impl<S: Storage> Diagnosis<'_, S> {
             add(ProblemKind::Isolated, format!("the writes that node {id} forwards get no reply"));
         }
         let standing = self.disk.standing(self.raft);
+        let stall = self.why_no_commits(standing).or_else(|| {
+            let verdict = self.stages.verdict(self.is_asleep, self.raft, self.peers);
+            let kind = verdict.or(self.lacks_commits().then_some(ProblemKind::NoCommit));
+            kind.map(|kind| found_by_leader(id, kind))
+        });
+        let stalls_as = |kind| stall.as_ref().is_some_and(|problem| problem.kind == kind);
         if standing != Standing::Full {
-            add(ProblemKind::CatchingUp, format!("node {id} lacks data and is {standing}"));
-        }
-        match self.why_no_commits(standing) {
-            Some(problem) => all.extend(self.lost_majority().into_iter().chain([problem])),
-            None => {
-                let verdict = self.stages.verdict(self.is_asleep, self.raft, self.peers);
-                let kind = verdict.or(self.lacks_commits().then_some(ProblemKind::NoCommit));
-                all.extend(kind.map(|kind| found_by_leader(id, kind)));
+            let mut detail = format!("node {id} lacks data and is {standing}");
+            // It catches up only through a commit, for which the voters with data must be a majority.
+            if stalls_as(ProblemKind::NoCommit) && self.has_commits_of_leader() {
+                detail += &format!(", but gets no commits; {IF_LOST}, {RECOVER}");
             }
+            add(ProblemKind::CatchingUp, detail);
         }
+        if [ProblemKind::NoCommit, ProblemKind::NoLeader, ProblemKind::Bootstrapping]
+            .into_iter()
+            .any(stalls_as)
+        {
+            all.extend(self.lost_majority());
+        }
+        all.extend(stall);
         all
+    }
+
+    /// Returns whether this follower has all that its leader has committed, so that it awaits no snapshot.
+    fn has_commits_of_leader(&self) -> bool {
+        let report = self.raft.other_leader().and_then(|leader| self.peers.report(leader));
+        report.is_some_and(|report| report.commit <= self.raft.commit_index())
     }
 
     fn lacks_commits(&self) -> bool {
@@ -239,7 +257,7 @@ impl<S: Storage> Diagnosis<'_, S> {
         let mut detail = format!("no leader is known to node {id} ({}): {why}", role_name(role));
         // A node without data can't tell whether it is new, nor what the others have.
         if standing != Standing::Full {
-            detail += &format!("; if a majority of the voters has lost its data, {RECOVER}");
+            detail += &format!("; {IF_LOST}, {RECOVER}");
         }
         let waits_for_all = is_new && standing != Standing::Full;
         Some(Problem::new(
