@@ -138,9 +138,7 @@ impl<S: Storage> Diagnosis<'_, S> {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let (id, mut all) = (self.raft.id(), self.raised.to_vec());
         let mut add = |kind, detail: String| all.push(Problem::new(kind, detail));
-        if !self.is_member()
-            && (!self.roster.conf_state().voters.is_empty() || self.raft.active_leader().is_some())
-        {
+        if !self.is_member() && !self.roster.conf_state().voters.is_empty() {
             add(ProblemKind::NotMember, format!("node {id} is not a member of the cluster"));
         }
         if let Some(index) = self.disputed_digest {

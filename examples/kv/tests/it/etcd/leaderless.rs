@@ -185,4 +185,6 @@ fn an_empty_node_that_has_a_leader_says_that_it_lacks_the_data() {
         let (status, text) = (response.status, response.text());
         assert!(status == 503 && text.contains("doesn't have the data yet"), "{method} {target}: {text}");
     }
+    let health = node.get("/health").unwrap().json();
+    assert_eq!(health["problems"][0]["kind"], "catching_up", "{health}");
 }
