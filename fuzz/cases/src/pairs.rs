@@ -86,9 +86,17 @@ impl Pairs {
     }
 
     /// Returns the seeds that double the worlds of each kind which leans after this many further rounds. They
-    /// follow all recorded seeds, and `kinds` returns the kinds of one. The comparison is decided if there are
-    /// none.
-    pub fn further_seeds(&self, rounds: u32, kinds: impl Fn(u64) -> Vec<String>) -> Vec<u64> {
+    /// follow all recorded seeds, and `kinds` returns the kinds of one. There are none once the comparison
+    /// is decided, which the first loss does too.
+    pub fn further_seeds(
+        &self,
+        rounds: u32,
+        trades: &[Trade],
+        kinds: impl Fn(u64) -> Vec<String>,
+    ) -> Vec<u64> {
+        if !self.judge(trades).losses.is_empty() {
+            return Vec::new();
+        }
         let leaning = SIGNIFICANCE..LEANING / f64::from(3_u32.saturating_pow(rounds));
         let mut wanted = BTreeMap::new();
         for ((kind, _), count) in &self.counts {
@@ -226,7 +234,7 @@ mod tests {
             let mut pairs = Pairs::default();
             add(&mut pairs, "odd", "pause", [worse, better, 20 - worse - better]);
             add(&mut pairs, "even", "pause", [0, 9, 0]);
-            pairs.further_seeds(rounds, |seed| vec![["even", "odd"][seed as usize % 2].to_owned()])
+            pairs.further_seeds(rounds, &[], |seed| vec![["even", "odd"][seed as usize % 2].to_owned()])
         };
         assert_eq!(further(9, 0, 0), Vec::from_iter((21..60).step_by(2)));
         for (worse, better, rounds) in [(4, 0, 0), (6, 1, 0), (5, 0, 1), (9, 0, 3)] {

@@ -36,7 +36,7 @@ fn pair_up(today: &Records, release: &Records) -> Pairs {
 
 /// Returns the seeds that both sides must run too, after this many further rounds.
 pub(super) fn further_seeds(today: &Records, release: &Records, rounds: u32) -> Vec<u64> {
-    pair_up(today, release).further_seeds(rounds, |seed| vec![kinds::draw(seed).0.to_owned()])
+    pair_up(today, release).further_seeds(rounds, TRADES, |seed| vec![kinds::draw(seed).0.to_owned()])
 }
 
 /// Judges two runs of the same seeds. For a single world, the report has its values too.
