@@ -9,7 +9,7 @@ use crate::simulated::store::SNAPSHOT_TIMEOUTS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Design {
     /// A large append may be slow rather than lost, so the leader waits up to a timeout before it sends a
-    /// copy. Copies at once would jam a slow link.
+    /// copy, or three for several. Copies at once would jam a slow link.
     PatientWithLargeAppends,
     /// A leader without a quorum is replaced after one timeout, and not after up to two. So an outage of
     /// about that length costs an election, which others may be spared.
@@ -47,7 +47,8 @@ impl Design {
         let is_one_snapshot = world.model.log == Log::Compacted
             && excess.measure == CatchUpTime
             && excess.own - excess.other <= (u64::from(SNAPSHOT_TIMEOUTS) * timeout + tick) / MILLISECOND;
-        if loses && world.has_large_appends() && is_short_wait {
+        let is_shared_wait = excess.own - excess.other <= 3 * waits * timeout / MILLISECOND;
+        if loses && world.has_large_appends() && is_shared_wait {
             Some(Design::PatientWithLargeAppends)
         } else if recurs && (is_short_wait || is_one_snapshot) {
             Some(Design::SuspectedLeader)
