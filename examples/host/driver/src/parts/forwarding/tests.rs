@@ -110,7 +110,7 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
         part.on_refused(id(2), answered, Refusal::DiskFull);
         assert!(repeated(&mut part, 1).is_empty());
     }
-    assert_eq!(repeated(&mut part, 14), [9; 7]);
+    assert_eq!(repeated(&mut part, 30), [9; 2], "the replies took five ticks, so the pauses are 10 and 20");
     part.on_refused(id(2), 9, Refusal::DiskFull);
     assert_eq!(repeated(&mut part, 1), [7, 8]);
     repeated(&mut part, 200);
@@ -150,14 +150,14 @@ fn each_copy_of_a_batch_needs_the_reply_to_a_probe_that_was_sent_after_the_last(
     const COMMANDS: usize = SMALL_BATCH + 1;
     let mut part = part();
     let _outcomes = forward(&mut part, &[0; COMMANDS]);
-    assert_eq!(sent(&mut part, 6), [(2, 0), (3, 0), (4, 0)]);
+    assert_eq!(sent(&mut part, 2 + 4 + 8), [(2, 0), (3, 0), (4, 0)]);
     part.on_unsent(id(2), &Relay::Propose { id: 4, term: TERM, commands: Vec::new() });
     part.on_refused(id(2), 99, Refusal::NotLeader);
-    assert_eq!(sent(&mut part, 2), [(5, 0)], "neither is a reply to this process");
+    assert_eq!(sent(&mut part, 16), [(5, 0)], "neither is a reply to this process");
     part.on_refused(id(2), 2, Refusal::NotLeader);
     assert_eq!(sent(&mut part, 1), [(1, COMMANDS)]);
     part.on_refused(id(2), 5, Refusal::NotLeader);
-    assert_eq!(sent(&mut part, 2), [(6, 0)], "the copy may be queued behind these probes");
+    assert_eq!(sent(&mut part, 33), [(6, 0)], "the copy may be queued behind these probes");
     part.on_refused(id(2), 6, Refusal::NotLeader);
     assert_eq!((sent(&mut part, 1), part.len()), (vec![(1, COMMANDS)], COMMANDS));
 }

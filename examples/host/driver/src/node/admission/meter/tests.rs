@@ -38,7 +38,7 @@ impl Bottleneck {
         let (end, mut due, mut most) = (self.now + time, 0.0, 0);
         while self.now < end {
             while let Some(&(start, _)) = self.writes.get(self.ended).filter(|it| it.1 <= self.now) {
-                self.meter.on_finished(1, start, self.now);
+                self.meter.on_finished(1, 64 << 10, start, self.now);
                 self.ended += 1;
             }
             self.meter.advance(self.ended == self.writes.len(), self.times(), self.now);
@@ -84,7 +84,12 @@ fn any_meter(rng: &mut fastrand::Rng) -> (Meter, Duration) {
         meter.is_full = rng.bool();
         match rng.u8(..6) {
             0 => meter.on_timeout(now.mul_f64(rng.f64()), Duration::ZERO, now),
-            1..4 => meter.on_finished(rng.usize(1..10_000), starts.remove(rng.usize(..starts.len())), now),
+            1..4 => meter.on_finished(
+                rng.usize(1..10_000),
+                64 << 10,
+                starts.remove(rng.usize(..starts.len())),
+                now,
+            ),
             _ => {}
         }
     }
@@ -193,7 +198,7 @@ fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
     let is_probed = |at: &u64| {
         let now = Duration::from_secs(*at);
         if !stall.contains(at) {
-            meter.on_finished(1, meter.start(now - second / 10), now);
+            meter.on_finished(1, 64 << 10, meter.start(now - second / 10), now);
         }
         meter.advance(false, times(Duration::ZERO), now);
         // Another meter, whose probe hasn't begun, sheds a write early.
@@ -222,7 +227,7 @@ fn a_stall_also_explains_an_overload_that_begins_after_it() {
     meter.advance(false, times(Duration::ZERO), 6 * second);
     meter.on_timeout(TIMEOUT, Duration::ZERO, 9 * second);
     let sheds = [29, 30].map(|at| {
-        meter.on_finished(1, meter.start(at * second), at * second);
+        meter.on_finished(1, 64 << 10, meter.start(at * second), at * second);
         meter.advance(false, times(Duration::ZERO), at * second);
         meter.sheds(5 * second, 5 * second)
     });

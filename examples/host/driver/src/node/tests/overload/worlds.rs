@@ -227,3 +227,36 @@ fn a_pool_of_clients_is_not_refused_for_good_after_a_stall() {
         assert_eq!(failed, [false, true, false], "{groups} groups: {during:?} {after:?}");
     }
 }
+
+#[test]
+fn a_few_small_writes_that_meet_a_stall_do_not_cut_short_the_next_burst() {
+    let burst = Disturbance::BurstAfterStall { earlier: 5, idle: ms(100), writes: 300 };
+    let mut world = half_loaded(ms(1_000), burst, ms(2_000));
+    world.costs = Costs { sync: ms(1), delay: ms(50), ..Costs::default() };
+    (world.clients, world.interval) = (vec![1], ms(200));
+    let Bills { during, .. } = trial::run(&world);
+    assert!(during.succeeded > 300 && during.refused + during.unknown == 0, "{during:?}");
+}
+
+#[test]
+fn large_writes_through_a_follower_get_nearly_the_rate_of_the_leader() {
+    let [leader, follower] = [0, 1].map(|node| {
+        let pool = Pool { node, is_alone: true, ..pool(4, ms(10_000)) };
+        let world = thin_links(node, 60_000, Disturbance::Import(pool, None), ms(60_000));
+        trial::run(&World { interval: ms(4_000), ..world }).served
+    });
+    // The first write crosses the link twice before any other can overlap with it.
+    assert!((follower + 2) * 10 >= leader * 9, "{follower} writes, against {leader}");
+}
+
+#[test]
+fn the_probes_and_copies_of_many_groups_do_not_keep_a_thin_link_full() {
+    for (bytes, interval, link_byte) in cases::among([(400, 33, 25), (200, 10, 17)]) {
+        let mut world = thin_links(1, bytes, Disturbance::Burst(300), ms(1_000));
+        world.costs.link_byte = Duration::from_micros(link_byte);
+        (world.groups, world.interval) = (64, ms(interval));
+        let Bills { before, after, .. } = trial::run(&world);
+        let has_recovered = after.refused + after.unknown == 0 && after.write_p99 < ms(500);
+        assert!(has_recovered, "{bytes} bytes: {before:?} {after:?}");
+    }
+}
