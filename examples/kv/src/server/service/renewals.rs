@@ -57,6 +57,13 @@ impl Service {
         }
     }
 
+    /// Waits until this node has applied all writes that the leader has appended. Unlike a read, an empty
+    /// renewal also waits for those that aren't committed yet.
+    pub(super) async fn apply_earlier_writes(&self, deadline: Instant) -> Result<(), Error> {
+        self.await_version(SINCE, deadline).await?;
+        self.commit(LeaseCommand::Renew(Vec::new()).encode(), options(deadline)).await.map(drop)
+    }
+
     fn is_following(&self) -> bool {
         self.node.view().leader.is_some_and(|leader| leader != self.settings.id)
     }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::capacity::{Gate, Step, fitting_into};
 use super::replicated::AGAIN;
-use super::state::{Service, Sizes, by_deadline};
+use super::state::{Service, Sizes};
 use crate::server::error::Error;
 use crate::server::memory_limit::memory_limit;
 
@@ -86,8 +86,7 @@ impl Service {
             }
             // This node may not have applied the latest deletes, or an earlier attempt.
             if let Some(session) = session {
-                // Unlike a read, this empty write also waits for attempts that aren't committed yet.
-                by_deadline(Some(deadline), self.renew(Vec::new())).await?;
+                self.apply_earlier_writes(deadline).await?;
                 if !self.local(|machine| machine.is_new(session)).await? {
                     return Ok(None);
                 }

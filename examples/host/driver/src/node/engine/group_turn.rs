@@ -27,7 +27,8 @@ use crate::node::state::replies::Replies;
 /// meanwhile.
 const STEPS: usize = 4;
 
-/// Returns whether to drop a message in either direction, because it could elect the leader of a second cluster.
+/// Returns whether to drop a message in either direction, because it could elect the leader of a second
+/// cluster.
 pub(super) fn forbids(
     first_start: &FirstStart,
     successor: &Successor,

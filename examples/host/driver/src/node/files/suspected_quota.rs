@@ -42,8 +42,8 @@ impl SuspectedQuota {
         }
     }
 
-    /// Ends the size once writes have succeeded for its time. Returns it with the rest of that time, if a report
-    /// is due.
+    /// Ends the size once writes have succeeded for its time. Returns it with the rest of that time, if a
+    /// report is due.
     pub(super) fn tick(&mut self, now: Duration, is_full: bool) -> Option<(u64, Duration)> {
         let size = self.size?;
         let (end, report) = self.times.get_or_insert((now + self.hold, now + FIRST_REPORT));

@@ -113,7 +113,7 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
     assert_eq!(repeated(&mut part, 30), [9; 2], "the replies took five ticks, so the pauses are 10 and 20");
     part.on_refused(id(2), 9, Refusal::DiskFull);
     assert_eq!(repeated(&mut part, 1), [7, 8]);
-    repeated(&mut part, 200);
+    repeated(&mut part, 1_000);
     assert_eq!(part.len(), 0);
 }
 

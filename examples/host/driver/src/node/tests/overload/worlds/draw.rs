@@ -44,8 +44,8 @@ pub(super) enum Disturbance {
     /// The usual clients pause. A burst of `earlier` writes ends, and after an `idle` time, far more writes
     /// arrive at once than fit into their timeout.
     Flood { earlier: u32, idle: Duration, writes: u32 },
-    /// The usual clients pause, and the `earlier` writes meet a stall of all disks. After these have ended and
-    /// an `idle` time has passed, a burst arrives that fits well into its timeout.
+    /// The usual clients pause, and the `earlier` writes meet a stall of all disks. After these have ended
+    /// and an `idle` time has passed, a burst arrives that fits well into its timeout.
     BurstAfterStall { earlier: u32, idle: Duration, writes: u32 },
     /// An operator moves leadership from the first node to the second, whose machine then becomes so many
     /// times slower, for good. So do the other machines but the first, if the trouble `is_shared`.
