@@ -77,7 +77,7 @@ impl Pairs {
     pub fn record(&mut self, kind: &str, cost: &str, seed: u64, Pair { order, values }: Pair) {
         self.worlds.entry(kind.to_owned()).or_default().insert(seed);
         let count = self.counts.entry((kind.to_owned(), cost.to_owned())).or_default();
-        count.sums = [0, 1].map(|side| count.sums[side] + values[side] as f64);
+        count.sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value as f64);
         match order {
             Ordering::Greater => count.worse.push(seed),
             Ordering::Less => count.better.push(seed),
@@ -101,22 +101,26 @@ impl Pairs {
         let mut wanted = BTreeMap::new();
         for ((kind, _), count) in &self.counts {
             if leaning.contains(&chance(count.worse.len(), count.better.len())) {
-                wanted.insert(kind, self.worlds[kind].len());
+                wanted.insert(kind, self.worlds_of(kind));
             }
         }
         let (mut seeds, mut seed) = (Vec::new(), self.worlds.values().flatten().copied().max().unwrap_or(0));
         while !wanted.is_empty() {
-            seed += 1;
+            seed = seed.wrapping_add(1);
             let kinds = kinds(seed);
             if wanted.keys().any(|kind| kinds.contains(kind)) {
                 seeds.push(seed);
             }
             wanted.retain(|kind, left| {
-                *left -= usize::from(kinds.contains(kind));
+                *left = left.saturating_sub(usize::from(kinds.contains(kind)));
                 *left > 0
             });
         }
         seeds
+    }
+
+    fn worlds_of(&self, kind: &str) -> usize {
+        self.worlds.get(kind).map_or(0, BTreeSet::len)
     }
 
     /// Returns the losses that none of the `trades` accepts.
@@ -126,7 +130,7 @@ impl Pairs {
             if worse.is_empty() && better.is_empty() {
                 continue;
             }
-            let (worlds, factor) = (self.worlds[kind].len(), today / release);
+            let (worlds, factor) = (self.worlds_of(kind), today / release);
             let mut line = format!(
                 "{kind}, {cost}: {} worse, {} better, of {worlds}; {factor:.2} times in all",
                 worse.len(),
@@ -198,7 +202,7 @@ mod tests {
         let counts = [(worse, Ordering::Greater), (better, Ordering::Less), (equal, Ordering::Equal)];
         let orders = counts.into_iter().flat_map(|(count, order)| (0..count).map(move |_| order));
         for (seed, order) in (0..).zip(orders) {
-            let values = [10_u64.saturating_add_signed(5 * order as i64), 10];
+            let values = [10_u64.saturating_add_signed((order as i64).saturating_mul(5)), 10];
             pairs.record(kind, cost, seed, Pair { order, values });
         }
     }

@@ -74,7 +74,7 @@ mod tests {
                 return (second, reports);
             }
         }
-        unreachable!("the range has no end")
+        panic!("the range has no end")
     }
 
     #[test]
