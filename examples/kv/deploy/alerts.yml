@@ -66,6 +66,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} needs repairs again and again. Replace its disk."
 
+      - alert: RaftKvOlderCopy
+        expr: raft_problem{job=~".*raft-kv.*", kind="older_copy"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has served from an older copy of its data. Acknowledged writes may be lost."
+
       - alert: RaftKvFilesSetAside
         expr: raft_problem{job=~".*raft-kv.*", kind="files_set_aside"} == 1
         labels: { severity: warning }
