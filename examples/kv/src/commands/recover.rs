@@ -50,7 +50,8 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
     })?;
     if recovery.is_unnecessary() {
         return Err(Exit::usage(format!(
-            "nothing is lost, because a majority of the voters {} is here: start these nodes as usual",
+            "nothing is lost, because a majority of the voters {} is here: start these nodes as usual. If these \
+             are copies from different moments, recover from the one with the highest position alone",
             recovery.first().voters().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
         )));
     }

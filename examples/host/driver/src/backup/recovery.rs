@@ -102,9 +102,16 @@ impl Recovery {
 
     /// Returns whether a majority of each group has intact directories here. Start those nodes instead,
     /// unless they have lost the files of their machines on disk.
+    ///
+    /// It is false if a majority lacks a committed entry, as among copies from different moments. Those nodes
+    /// could elect a leader without that entry.
     pub fn is_unnecessary(&self) -> bool {
         let intact = self.remains.iter().filter(|dir| dir.damage().is_empty());
-        self.missing_groups().is_empty() && self.groups().all(|history| history.has_majority(intact.clone()))
+        let can_start = |history: &History| {
+            let is_behind = |dir: &&Remains| dir.last(history.group).index < history.merged().commit();
+            history.has_majority(intact.clone()) && !history.has_majority(intact.clone().filter(is_behind))
+        };
+        self.missing_groups().is_empty() && self.groups().all(can_start)
     }
 
     /// Returns whether each group has every acknowledged write: no entry is lost, and the logs of a majority

@@ -90,6 +90,29 @@ async fn an_idle_node_finds_and_replaces_the_deleted_files_of_all_groups() {
 }
 
 #[tokio::test]
+async fn copies_need_a_recovery_if_a_majority_of_them_lacks_a_committed_entry() {
+    let (site, nodes) = cluster::<InMemory>(3).await;
+    level(&nodes, 2).await;
+    level(&nodes, 3).await;
+    let copies = [1, 2].map(|number| {
+        let copy = site.dir.path().join(format!("copy-{number}"));
+        fs::create_dir(&copy).unwrap();
+        for file in site.files(number, "") {
+            fs::copy(&file, copy.join(file.file_name().unwrap())).unwrap();
+        }
+        copy
+    });
+    write(&nodes[0], 3).await;
+    level(&nodes, 2).await;
+    level(&nodes, 3).await;
+    stop(nodes).await;
+
+    let is_unnecessary = |dirs| raft_host::backup::Recovery::read(dirs).unwrap().is_unnecessary();
+    assert!(is_unnecessary([&copies[0], &site.data_dir(2), &site.data_dir(3)].map(Clone::clone)));
+    assert!(!is_unnecessary([&copies[0], &copies[1], &site.data_dir(3)].map(Clone::clone)));
+}
+
+#[tokio::test]
 async fn nodes_that_are_damaged_in_different_places_are_merged() {
     let (site, nodes) = cluster::<InMemory>(3).await;
     for _ in 0..9 {
