@@ -35,6 +35,12 @@ fn a_single_node_violates_no_invariant() {
     all_hold(20_000, 10, Some(1), false);
 }
 
+/// Three nodes with different members campaign without pre-votes, and only one of them can win.
+#[test]
+fn votes_that_plain_raft_would_split_too_violate_no_invariant() {
+    run(913_413_932, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// The longer runs of `simulate` in CI must reach all coverage marks.
 #[test]
 fn membership_changes_violate_no_invariant_and_reach_most_coverage_marks() {
