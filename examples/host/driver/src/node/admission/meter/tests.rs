@@ -233,3 +233,17 @@ fn a_stall_also_explains_an_overload_that_begins_after_it() {
     });
     assert_eq!(sheds, [true, false]);
 }
+
+#[test]
+fn a_slow_burst_is_remembered_unless_it_is_the_only_one_and_has_few_small_writes() {
+    let second = Duration::from_secs(1);
+    let times = Times { longest: second, ..Times::default() };
+    for (bursts, bytes, is_remembered) in [(1, 500, false), (1, 64 << 10, true), (8, 500, true)] {
+        let mut meter = Meter::default();
+        for at in 0..bursts {
+            meter.on_finished(5, bytes, meter.start(at * second), (at + 1) * second);
+        }
+        meter.advance(true, times, bursts * second);
+        assert_eq!(meter.latency == second, is_remembered, "{bursts} bursts of {bytes} bytes");
+    }
+}
