@@ -1,4 +1,4 @@
-//! A node gets an earlier state of its directory back, and nobody declares that.
+//! A node starts from an undeclared older copy of its data directory.
 
 use std::fs;
 
