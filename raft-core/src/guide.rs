@@ -9,18 +9,12 @@
 //! [Membership]: crate::guide::membership
 //! [Network]: crate::guide::network
 //! [Reads]: crate::guide::reads
+//! [Safety rules]: crate::guide::safety_rules
 //! [Storage]: crate::guide::storage
 //! [Testing]: crate::guide::testing
 //! [The loop]: crate#the-loop
 //! [Without std]: crate::guide::no_std
 //! [Your first service]: crate::guide::first_service
-//! [`raft-core/COMPATIBILITY.md`]: crate::guide#files-in-the-repository
-//! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`examples/host`]: crate::guide#files-in-the-repository
-//! [`examples`]: crate::guide#files-in-the-repository
-//! [`fuzz/proof`]: crate::guide#files-in-the-repository
-//! [`fuzz`]: crate::guide#files-in-the-repository
-//! [`raft-core/BENCHMARKS.md`]: crate::guide#files-in-the-repository
 //! [raft-host]: crate::guide#files-in-the-repository
 //!
 #![doc = include_str!("../guide/README.md")]
@@ -49,6 +43,7 @@ pub mod membership;
 pub mod network;
 pub mod no_std;
 pub mod reads;
+pub mod safety_rules;
 pub mod storage;
 // The example of this chapter needs raft-sim, so that crate's documentation tests run it.
 #[cfg(not(doctest))]
