@@ -1,6 +1,7 @@
 //! [Fuzzing]: super::fuzzing
+//! [Network]: super::network
 //! [its outcome]: super::network#writes-on-any-node
-//! [network]: super::network
+//! [recognise a repeated command]: crate#outcome-of-a-proposal
 //! [the example `journal`]: crate::guide#files-in-the-repository
 //! [the loop]: crate#the-loop
 //!
