@@ -1,11 +1,10 @@
 //! [`Config::like_etcd`]: crate::Config::like_etcd
 //! [`Config`]: crate::Config
-//! [`HardState`]: crate::HardState
 //! [`MemoryStorage::joining()`]: crate::MemoryStorage::joining
 //! [`MemoryStorage::new_cluster(voters)`]: crate::MemoryStorage::new_cluster
+//! [`NodeBuilder::start`]: crate::NodeBuilder::start
 //! [`Payload::ConfChangeV2`]: crate::Payload::ConfChangeV2
 //! [`ProposeError`]: crate::ProposeError
-//! [`NodeBuilder::start`]: crate::NodeBuilder::start
 //! [`RawNode`]: crate::RawNode
 //! [`ReadMode`]: crate::ReadMode
 //! [`Ready::committed`]: crate::Ready::committed
@@ -19,7 +18,6 @@
 //! [`Storage::entries(range, max_bytes)`]: crate::Storage::entries
 //! [`Storage::snapshot(at_least, to)`]: crate::Storage::snapshot
 //! [`advance(ready)`]: crate::RawNode::advance
-//! [`advance`]: crate::RawNode::advance
 //! [`apply_conf_change`]: crate::RawNode::apply_conf_change
 //! [`async_writes`]: crate::Config::async_writes
 //! [`basic_status()`]: crate::Inspect::basic_status
@@ -43,7 +41,6 @@
 //! [`must_sync`]: crate::Ready::must_sync
 //! [`on_applied(index)`]: crate::RawNode::on_applied
 //! [`on_persisted(ready.number)`]: crate::RawNode::on_persisted
-//! [`on_persisted`]: crate::RawNode::on_persisted
 //! [`persisted_messages`]: crate::Ready::persisted_messages
 //! [`pre_vote`]: crate::Config::pre_vote
 //! [`progress()`]: crate::Inspect::progress
@@ -57,17 +54,14 @@
 //! [`status()`]: crate::RawNode::status
 //! [`step_down_on_removal`]: crate::Config::step_down_on_removal
 //! [`step`]: crate::RawNode::step
-//! [`sync_changes`]: crate::NodeBuilder::sync_changes
 //! [`tick`]: crate::RawNode::tick
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [`vouch_for_peers`]: crate::Interop::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
-//! [more assumptions]: super::network#mixed-clusters
-//! [no progress]: super::network#gray-failures
-//! [nodes that lost their disk]: super::membership#a-lost-disk
-//! [provisional]: super::glossary#provisional
-//! [roll call]: super::glossary#roll-call
+//! [lost disks]: super::membership#a-lost-disk
 //! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
+//! [no progress]: super::network#gray-failures
+//! [roll call]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/from_etcd.md")]

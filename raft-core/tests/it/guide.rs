@@ -28,18 +28,11 @@ fn the_durable_loop_is_the_example_journal() {
 
 #[test]
 fn the_recipes_are_the_tested_ones() {
-    let chapters = [
-        include_str!("../../guide/many_groups.md"),
-        include_str!("../../guide/membership.md"),
-        include_str!("../../guide/network.md"),
-        include_str!("../../guide/storage.md"),
-    ]
-    .concat();
+    let chapters =
+        [include_str!("../../guide/many_groups.md"), include_str!("../../guide/membership.md")].concat();
     for file in [
         include_str!("many_groups/add.rs"),
         include_str!("many_groups/balance.rs"),
-        include_str!("many_groups/hung_leader.rs"),
-        include_str!("many_groups/page_cache.rs"),
         include_str!("many_groups/replace.rs"),
         include_str!("many_groups/sleep.rs"),
     ] {
