@@ -5,6 +5,5 @@
 //! [`lease_reads`]: crate::Config::lease_reads
 //! [`read_index`]: crate::RawNode::read_index
 //! [`why_read_waits`]: crate::Inspect::why_read_waits
-//! [commits on followers]: super::network#writes-in-one-round-trip
 //!
 #![doc = include_str!("../../guide/reads.md")]
