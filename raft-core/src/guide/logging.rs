@@ -1,4 +1,3 @@
-//! [`Config`]: crate::Config
 //! [`Message`]: crate::Message
 //! [`Ready`]: crate::Ready
 //! [`late_messages`]: crate::Inspect::late_messages
@@ -6,7 +5,5 @@
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [`why_read_waits`]: crate::Inspect::why_read_waits
-//! [provisional]: super::glossary#provisional
-//! [roll call]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/logging.md")]

@@ -1,10 +1,10 @@
+//! [The fuzzer]: super::fuzzing
 //! [`campaign`]: crate::RawNode::campaign
 //! [`examples/counter/src/log/tests.rs`]: crate::guide#files-in-the-repository
 //! [`examples/counter/tests/kill.rs`]: crate::guide#files-in-the-repository
 //! [`examples/database`]: crate::guide#files-in-the-repository
-//! [`examples/host/tests/it/simulated`]: crate::guide#files-in-the-repository
 //! [`fuzz/sim/testsuite/tests/it/ledger.rs`]: crate::guide#files-in-the-repository
-//! [fuzzing]: super::fuzzing
+//! [a target]: super::fuzzing#search-for-longer
 //! [raft-host]: crate::guide#files-in-the-repository
 //!
 #![doc = include_str!("../../guide/testing.md")]
