@@ -4,7 +4,7 @@
 //! [`tick`]: crate::RawNode::tick
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
 //! [seed]: crate::Config::seed
-//! [send snapshots in pieces]: super::network#snapshots
+//! [send snapshots in pieces]: super::storage#taking-snapshots
 //! [storage]: super::storage
 //!
 #![doc = include_str!("../../guide/no_std.md")]
