@@ -29,7 +29,7 @@ pub trait Directory {
 /// Opens or creates the database in an existing directory. Fails on an IO error or an invalid file.
 ///
 /// Reads the whole database to detect damage. After a crash, redb takes damage in the last transaction for a
-/// torn write, and rolls that transaction back. `raft_core::guide::fuzzing` shows how to detect that too.
+/// torn write, and rolls that transaction back. `raft_core::guide::storage` shows how to detect that too.
 pub fn open(directory: &(impl Directory + ?Sized)) -> Result<redb::Database> {
     let database = if directory.contains(FILE)? {
         // By default, redb verifies its checksums only after a crash.
