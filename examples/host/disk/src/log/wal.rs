@@ -10,6 +10,9 @@
 //! After a failed write or flush, the blocks concerned may be readable but never become durable, even if they
 //! are written again. A start can't tell whether that has happened. So records are added only to a file that
 //! this process has created, and in which nothing has failed: see [`Wal::renew`].
+//!
+//! A storage engine such as redb also commits with one sync. But it copies and links pages that an
+//! append-only log doesn't need, which makes a small write slower.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

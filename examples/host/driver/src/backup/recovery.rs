@@ -17,6 +17,8 @@ use crate::machine::Machine;
 ///
 /// Their directories may be damaged: one intact copy of each entry is enough, on any node. None of them is
 /// changed. Display this to the operator, because it says which writes may be lost.
+///
+/// A recovery needs memory for about two log files, plus about 100 bytes for each entry.
 #[derive(Debug)]
 pub struct Recovery {
     remains: Vec<Remains>,

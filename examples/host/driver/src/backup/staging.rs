@@ -1,4 +1,7 @@
 //! The data directory of a new cluster, while it is written under a temporary name.
+//!
+//! It has a complete snapshot of each group, even for a state machine on disk, because the atomic rename
+//! can't also cover that machine's files.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -106,7 +106,8 @@ use super::record::Record;
 /// them. In all other cases it sets both aside, and catches up from the other nodes.
 ///
 /// A node that receives a snapshot stores it in its data directory until it is installed, so for that time it
-/// needs space for the snapshot and for what `install` writes. The sender needs no extra space.
+/// needs space for the snapshot and for what `install` writes. A `Host` streams the snapshots that it sends,
+/// whereas a `Node` needs temporary space for a copy.
 pub trait DurableMachine: Send + 'static {
     /// The answer to a command.
     type Output: Send + 'static;

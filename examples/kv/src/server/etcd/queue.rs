@@ -2,6 +2,9 @@
 //!
 //! Each waiter has the key `NAME/LEASE`, with the lease's id in hexadecimal, and the oldest key wins. A
 //! waiter watches only its own key and the one before it, so a release wakes one waiter.
+//!
+//! No server can tell whether its response has arrived. So the key of a call that has succeeded here stays,
+//! because deleting it could give the lock two holders.
 
 use bytes::Bytes;
 use raft_etcd::messages::{
