@@ -135,7 +135,8 @@ fn write_lines(mut sink: impl Write, lines: &Receiver<Line>, dropped: &AtomicU64
         if lost > 0 {
             let _ = writeln!(
                 buffer,
-                "{{\"ts\":{},\"level\":\"WARNING\",\"msg\":\"log lines were dropped\",\"lines\":{lost}}}",
+                "{{\"ts\":{},\"level\":\"WARNING\",\"msg\":\"log lines were dropped\",\"lines\":{lost},\
+                 \"remedy\":\"choose a less verbose log level, or check the disk\"}}",
                 Millis::now()
             );
         }

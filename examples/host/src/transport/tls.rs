@@ -163,16 +163,20 @@ pub(crate) async fn remind(id: NodeId, mut current: watch::Receiver<Option<Arc<T
         let (is_ca_soon, ca_pause) = certificate::reminder(ca_left);
         // The nodes keep accepting each other, because a refusal would stop a cluster that works.
         if ca_left.is_zero() {
-            warn!(log, "the CA of this node's certificate has expired");
+            warn!(log, "the CA of this node's certificate has expired";
+                "remedy" => "rotate the CA: the nodes still accept it, but clients such as curl don't");
         } else if is_ca_soon {
             let days = ca_left.as_secs() / 86_400;
-            warn!(log, "the CA of this node's certificate expires soon"; "days_left" => days);
+            warn!(log, "the CA of this node's certificate expires soon"; "days_left" => days,
+                "remedy" => "rotate the CA, or clients such as curl will refuse this node");
         }
         let (soon, pause) = certificate::reminder(left);
         match tls.check(id) {
-            Err(reason) => error!(log, "other nodes refuse this node's certificate"; "reason" => %reason),
+            Err(reason) => error!(log, "other nodes refuse this node's certificate"; "reason" => %reason,
+                "remedy" => "renew the certificate or install the right files, and reload them"),
             Ok(()) if soon => {
-                warn!(log, "this node's certificate expires soon"; "days_left" => left.as_secs() / 86_400);
+                warn!(log, "this node's certificate expires soon"; "days_left" => left.as_secs() / 86_400,
+                    "remedy" => "renew it, or other nodes will refuse new connections");
             }
             Ok(()) => {}
         }

@@ -149,7 +149,8 @@ impl Pool {
     pub(super) fn accept_failed(&self, error: &io::Error) {
         lock(&self.slots).evict_any(Instant::now());
         if let Some(count) = self.count(|warnings| &mut warnings.accept) {
-            warn!(self.log, "can't accept a client connection"; "reason" => %error, "count" => count);
+            warn!(self.log, "can't accept a client connection"; "reason" => %error, "count" => count,
+                "remedy" => "if too many files are open, raise the limit (ulimit -n, or LimitNOFILE)");
         }
     }
 
@@ -171,7 +172,8 @@ impl Pool {
     pub(super) fn refuse_certificate(&self, address: Option<SocketAddr>, reason: &str) {
         if let Some(count) = self.count(|warnings| &mut warnings.certificate) {
             let from = address.map(|address| address.to_string()).unwrap_or_default();
-            warn!(self.log, "refused a client's certificate"; "from" => from, "reason" => reason, "count" => count);
+            warn!(self.log, "refused a client's certificate"; "from" => from, "reason" => reason, "count" => count,
+                "remedy" => "issue a new certificate, or correct --etcd-client-ca or --etcd-client");
         }
     }
 
@@ -180,7 +182,8 @@ impl Pool {
         self.refused.fetch_add(1, Relaxed);
         if let Some(count) = self.count(|warnings| &mut warnings.slots) {
             let limit = self.stats().limit;
-            warn!(self.log, "refused a client: too many connections"; "limit" => limit, "count" => count);
+            warn!(self.log, "refused a client: too many connections"; "limit" => limit, "count" => count,
+                "remedy" => "raise the limit on open files, or find the client that leaks connections");
         }
     }
 
@@ -189,7 +192,8 @@ impl Pool {
         self.refused.fetch_add(1, Relaxed);
         if let Some(count) = self.count(|warnings| &mut warnings.streams) {
             warn!(self.log, "refused a call: too many streams";
-                "limit" => self.streams.limit, "count" => count);
+                "limit" => self.streams.limit, "count" => count,
+                "remedy" => "find the client that leaks watches, or spread the clients over more nodes");
         }
     }
 
@@ -197,7 +201,8 @@ impl Pool {
     pub(super) fn drop_response(&self) {
         if let Some(count) = self.count(|warnings| &mut warnings.unsent) {
             warn!(self.log, "dropped a response: too many are unread";
-                "limit" => self.unsent.limit, "count" => count);
+                "limit" => self.unsent.limit, "count" => count,
+                "remedy" => "find the client that opens calls without reading their responses");
         }
     }
 

@@ -32,7 +32,6 @@ mod leading;
 #[cfg(target_os = "linux")]
 mod limits;
 mod members;
-mod messages;
 mod output;
 mod readme;
 mod recover;

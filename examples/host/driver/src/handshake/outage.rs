@@ -61,7 +61,9 @@ impl Refusals {
         if earlier.is_some_and(|(_, at)| now.saturating_sub(at) < Refusals::MEMORY) {
             info!(log, "refused a connection"; "addr" => addr, "reason" => reason);
         } else {
-            warn!(log, "refused a connection"; "addr" => addr, "reason" => reason);
+            warn!(log, "refused a connection"; "addr" => addr, "reason" => reason,
+                "remedy" => "if this is one of your nodes, correct its settings; otherwise restrict access \
+                    to the port");
         }
         self.0.truncate(MAX_REASONS - 1);
         self.0.insert(0, (reason.to_owned(), now));

@@ -317,10 +317,8 @@ fn a_leader_whose_directory_is_deleted_restarts_and_all_say_so() {
     assert!(matches!(world.write(leader, "a"), Err(WriteError::Unknown(_))));
     world.settle();
     let lines = Vec::from_iter(world.site.log.1.try_iter());
-    assert!(
-        lines.contains(&format!("{follower}: a peer has a new data directory peer={leader}")),
-        "{lines:?}"
-    );
+    let warning = format!("{follower}: a peer has a new data directory peer={leader} remedy=");
+    assert!(lines.iter().any(|line| line.starts_with(&warning)), "{lines:?}");
     assert!(lines.contains(&format!("{leader}: this node has all data again")), "{lines:?}");
 }
 

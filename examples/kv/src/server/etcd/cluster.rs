@@ -105,7 +105,8 @@ pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
     let write = move || backup::write_for_etcd(snapshot, io::BufWriter::with_capacity(BLOB, Blobs(sender)));
     let (written, header) = (crate::task::spawn_blocking(write), api.header());
     let incomplete = |reason: String| {
-        warn!(api.service.settings.log, "the backup is incomplete"; "reason" => &reason);
+        warn!(api.service.settings.log, "the backup is incomplete"; "reason" => &reason,
+            "remedy" => "repeat the backup");
         Error::new(Code::Internal, reason)
     };
     while let Some(blob) = blobs.recv().await {

@@ -42,7 +42,8 @@ pub(super) async fn download(State(api): Shared, head: Head) -> Result<Response,
     tokio::task::spawn_blocking(move || {
         let to = Chunked { sender: sender.clone(), runtime: runtime.clone() };
         if let Err(error) = backup::write(write, io::BufWriter::with_capacity(CHUNK, to)) {
-            warn!(log, "the backup is incomplete"; "reason" => %error);
+            warn!(log, "the backup is incomplete"; "reason" => %error,
+                "remedy" => "repeat the backup");
             // Breaks the connection, so that the client notices. Fails if the client has gone.
             let _ = runtime.block_on(timeout(PATIENCE, sender.send(Err(error))));
         }

@@ -36,7 +36,9 @@ impl Engine {
     pub(super) fn tick_budget(&mut self) {
         if let Some((bytes, left)) = self.budget.tick(self.now) {
             warn!(self.settings.log, "the files may have a quota, so the log is kept short";
-                "bytes" => bytes, "next_try_in_s" => left.as_secs());
+                "bytes" => bytes, "next_try_in_s" => left.as_secs(),
+                "remedy" => "under a quota, set max_disk_bytes (--max-disk-bytes); otherwise check the \
+                    volume's inodes");
         }
     }
 
@@ -46,7 +48,8 @@ impl Engine {
             return self.problems.resolve(ProblemKind::DiskNearlyFull);
         };
         if !self.problems.has(ProblemKind::DiskNearlyFull) {
-            warn!(self.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
+            warn!(self.settings.log, "the disk is nearly full"; "used" => used, "free" => free,
+                "remedy" => "enlarge the volume, or delete data and take a snapshot");
         }
         let (id, used, free) = (self.own.id, used >> 20, free >> 20);
         let stated = self.settings.max_disk_bytes.map(|size| format!(" (stated as {} MiB)", size >> 20));

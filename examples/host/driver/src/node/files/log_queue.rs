@@ -329,7 +329,8 @@ impl Writer {
             match self.files.fill_reserve() {
                 Ok(()) => self.set_full(false),
                 Err(DiskError::Full { .. }) => self.set_full(true),
-                Err(error) => warn!(self.log, "no space can be reserved"; "reason" => %error),
+                Err(error) => warn!(self.log, "no space can be reserved"; "reason" => %error,
+                    "remedy" => "enlarge the volume, because a full disk could soon stop this node"),
             }
         }
     }
