@@ -43,6 +43,11 @@ impl Batch {
     fn is_exactly(&self, range: &Range<Index>, max_bytes: u64) -> bool {
         self.first == range.start && self.last.index.next() == range.end && self.bytes <= max_bytes
     }
+
+    /// Returns the positions of those of its entries that are in a range.
+    fn positions(&self, range: &Range<Index>) -> Range<usize> {
+        distance(self.first, range.start)..distance(self.first, range.end.min(self.last.index.next()))
+    }
 }
 
 /// Returns the number of entries between two indexes.
@@ -131,9 +136,9 @@ impl Batches {
     pub(crate) fn has_conf_change(&self, range: Range<Index>) -> bool {
         let at = self.place(range.start).unwrap_or(self.list.len());
         let batches = self.list.range(at..).take_while(|batch| batch.first < range.end);
-        let mut entries =
-            batches.filter(|batch| batch.entries.has_conf_change()).flat_map(|batch| &batch.entries);
-        entries.any(|entry| range.contains(&entry.index) && entry.payload.is_conf_change())
+        let batches = batches.filter(|batch| batch.entries.has_conf_change());
+        let mut entries = batches.filter_map(|batch| batch.entries.get(batch.positions(&range))).flatten();
+        entries.any(|entry| entry.payload.is_conf_change())
     }
 
     /// Returns the entries of a range that starts after [`before`](Batches::before): as many as fit into
@@ -156,10 +161,7 @@ impl Batches {
         let end = ends.find(|end| *end >= range.end || distance(range.start, *end) >= WORTH_SHARING);
         let range = range.start..end.unwrap_or(range.end).min(range.end);
         let Some(batch) = self.list.get(at) else { return Entries::default() };
-        let mut page = batch.entries.fitting(distance(batch.first, range.start), max_bytes);
-        if range.end <= batch.last.index {
-            page = page.slice(..distance(range.start, range.end));
-        }
+        let page = batch.entries.fitting_in(batch.positions(&range), max_bytes);
         extended(page, range, max_bytes, |next| self.from(next))
     }
 

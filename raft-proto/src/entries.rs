@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use core::ops::{Bound, Deref, RangeBounds};
+use core::ops::{Bound, Deref, Range, RangeBounds};
 
 use crate::{Entry, Payload};
 #[cfg(feature = "wire")]
@@ -191,15 +191,24 @@ impl Entries {
     /// into `max_bytes`. Returns at least one entry, unless there are none.
     #[must_use]
     pub fn fitting(&self, first: usize, max_bytes: u64) -> Entries {
-        if first == 0 && self.encoded_len() <= max_bytes {
-            return self.clone();
+        self.fitting_in(first..self.len(), max_bytes)
+    }
+
+    /// Like [`fitting`](Entries::fitting), for the entries at these positions. Its time depends only on the
+    /// number of entries that it returns.
+    #[must_use]
+    pub fn fitting_in(&self, range: Range<usize>, max_bytes: u64) -> Entries {
+        // A saturated length would have to be counted.
+        if range.is_empty() || self.part.encoded < u32::MAX && self.encoded_len() <= max_bytes {
+            return self.slice(range);
         }
+        let first = range.start;
         let mut bytes: u64 = 0;
         let fits = |entry: &&Entry| {
             bytes = bytes.saturating_add(entry.encoded_len());
             bytes <= max_bytes
         };
-        let count = self.iter().skip(first).take_while(fits).count();
+        let count = self.iter().skip(first).take(range.len()).take_while(fits).count();
         self.slice(first..first.saturating_add(count.max(1)))
     }
 

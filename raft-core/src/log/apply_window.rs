@@ -4,7 +4,7 @@
 //! restart with the earlier voters, and wait forever for one that is gone.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
+use alloc::collections::VecDeque;
 
 use raft_proto::{Entries, Index};
 
@@ -23,7 +23,7 @@ struct Page {
 #[derive(Clone, Debug, Default, Hash)]
 struct Changes {
     /// The changes that were handed out and that the caller hasn't applied yet, in order.
-    unapplied: Vec<Index>,
+    unapplied: VecDeque<Index>,
     /// A commit index that is durable, or that a `Ready` has asked to sync.
     synced: Index,
 }
@@ -117,7 +117,7 @@ impl ApplyWindow {
     /// Makes membership changes wait for their commit index. `stored` is the durable one, unless applied.
     pub(crate) fn sync_changes(&mut self, stored: Option<Index>) {
         self.commit_sync = CommitSync::On;
-        self.changes = stored.map(|synced| Box::new(Changes { synced, unapplied: Vec::new() }));
+        self.changes = stored.map(|synced| Box::new(Changes { synced, unapplied: VecDeque::new() }));
     }
 
     /// Returns whether the commit index must be synced for a change in this batch. With asynchronous writes
@@ -142,7 +142,7 @@ impl ApplyWindow {
 
     /// Returns the first membership change that was handed out and that the caller hasn't applied.
     pub(crate) fn next_change(&self) -> Option<Index> {
-        self.changes.as_ref()?.unapplied.first().copied()
+        self.changes.as_ref()?.unapplied.front().copied()
     }
 
     /// Notes that the caller applies the next membership change. Returns its index.
@@ -155,7 +155,7 @@ impl ApplyWindow {
     #[inline]
     fn forget_changes(&mut self, up_to: Index) {
         if let Some(changes) = &mut self.changes {
-            changes.unapplied.retain(|index| *index > up_to);
+            changes.unapplied.drain(..changes.unapplied.partition_point(|index| *index <= up_to));
             self.changes.take_if(|changes| changes.unapplied.is_empty() && changes.synced <= up_to);
         }
     }

@@ -42,12 +42,22 @@ struct Open {
     entries: Vec<Entry>,
     /// An empty buffer for the next proposals.
     spare: Vec<Entry>,
+    /// The number and the encoded length of the `entries` that are counted. Counting begins with the second
+    /// proposal, because most are the only one of their batch.
+    counted: (usize, u64),
 }
 
 impl Open {
+    /// Returns the encoded length of the entries.
+    fn bytes(&self) -> u64 {
+        let (count, bytes) = self.counted;
+        self.entries.iter().skip(count).fold(bytes, |bytes, entry| bytes.saturating_add(entry.encoded_len()))
+    }
+
     #[inline(never)]
     fn seal(&mut self, batches: &mut Batches) {
         batches.push(self.entries.drain(..).collect());
+        self.counted = (0, 0);
         if self.entries.capacity() > KEEP_CAPACITY {
             self.entries = Vec::new();
         }
@@ -90,9 +100,7 @@ impl LogTail {
 
     /// Returns the encoded length of all entries in memory.
     pub(crate) fn bytes(&self) -> u64 {
-        self.open()
-            .iter()
-            .fold(self.batches.bytes(), |bytes, entry| bytes.saturating_add(entry.encoded_len()))
+        self.batches.bytes().saturating_add(self.open.as_ref().map_or(0, |open| open.bytes()))
     }
 
     /// Returns the last position before the unstable entries.
@@ -191,6 +199,7 @@ impl LogTail {
             core::mem::swap(&mut open.entries, entries);
         } else {
             open.entries.append(entries);
+            open.counted = (open.entries.len(), open.bytes());
         }
     }
 

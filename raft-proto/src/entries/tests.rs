@@ -62,11 +62,12 @@ proptest! {
     fn fitting_returns_all_that_fit_but_at_least_one(
         sizes in prop::collection::vec(0_usize..40, 0..12),
         first in 0_usize..5,
+        end in prop::option::of(0_usize..14),
         limit in 0_u64..400,
     ) {
         let all = Entries::from(sized(&sizes));
-        let some = all.fitting(first, limit);
-        let all = all.slice(first..);
+        let some = end.map_or_else(|| all.fitting(first, limit), |end| all.fitting_in(first..end, limit));
+        let all = all.slice(first..end.unwrap_or(usize::MAX));
         prop_assert_eq!(&*some, &all[..some.len()]);
         prop_assert!(some.len() <= 1 || some.encoded_len() <= limit);
         let one_more = all.slice(..=some.len());
