@@ -126,7 +126,17 @@ impl Configuration {
 
     /// Returns all members, in ascending order.
     pub fn members(&self) -> Vec<NodeId> {
-        sorted(self.voters.voters().chain(self.learners().iter().copied()).collect())
+        let mut members =
+            Vec::with_capacity(self.learners().len().saturating_add(self.voters.incoming.voters().len()));
+        let mut learners = self.learners();
+        for voter in self.voters.voters() {
+            let (earlier, later) = learners.split_at(learners.partition_point(|id| *id < voter));
+            members.extend_from_slice(earlier);
+            members.push(voter);
+            learners = later;
+        }
+        members.extend_from_slice(learners);
+        members
     }
 }
 

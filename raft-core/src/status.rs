@@ -147,8 +147,14 @@ pub enum PeerState {
 /// Returns the leader's view of all members.
 pub(crate) fn progress<S: Storage>(raft: &Raft<S>) -> Vec<PeerStatus> {
     let Some(leader) = raft.leader() else { return Vec::new() };
-    let peers = leader.progress.iter();
-    peers.map(|(id, peer)| PeerStatus::of(id, peer, raft.common.membership.is_learner(id))).collect()
+    // Both lists are sorted, and each learner has a progress.
+    let mut learners = raft.common.membership.learners();
+    let status = |(id, peer)| {
+        let is_learner = learners.first() == Some(&id);
+        learners = learners.get(is_learner.into()..).unwrap_or_default();
+        PeerStatus::of(id, peer, is_learner)
+    };
+    leader.progress.iter().map(status).collect()
 }
 
 /// Returns the leader's view of one member.
@@ -216,6 +222,7 @@ impl Status {
 }
 
 impl PeerStatus {
+    #[inline]
     fn of(id: NodeId, peer: &Progress, is_learner: bool) -> PeerStatus {
         let (state, inflight_messages, inflight_bytes) = match peer.state() {
             ProgressState::Probe => (PeerState::Probe, 0, 0),

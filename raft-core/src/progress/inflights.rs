@@ -84,6 +84,7 @@ impl Inflights {
         self.messages.shrink_to_fit();
     }
 
+    #[inline]
     pub(crate) fn is_full(&self, window: Window) -> bool {
         self.len() >= window.messages.into() || self.bytes >= window.bytes
     }
@@ -93,10 +94,12 @@ impl Inflights {
         self.len() > window.messages.into()
     }
 
+    #[inline]
     fn len(&self) -> u64 {
         u64::try_from(self.messages.len()).unwrap_or(u64::MAX)
     }
 
+    #[inline]
     pub(crate) fn count(&self) -> usize {
         self.messages.len()
     }

@@ -53,10 +53,29 @@ impl ProgressTable {
         self.rows.get_mut(at).map(|(_, progress)| progress)
     }
 
-    /// Removes a peer and returns its progress.
-    pub(crate) fn take(&mut self, id: NodeId) -> Option<Progress> {
-        let at = self.place(id)?;
-        Some(self.rows.remove(at).1)
+    /// Keeps only the rows of those members for which `stays` holds, and adds a row for each other member.
+    /// `members` must be in ascending order.
+    pub(crate) fn update(
+        &mut self,
+        members: &[NodeId],
+        stays: impl Fn(NodeId) -> bool,
+        progress: impl Fn(NodeId) -> Progress,
+    ) {
+        let mut rest = members;
+        self.rows.retain(|(id, _)| {
+            while let [first, later @ ..] = rest
+                && first < id
+            {
+                rest = later;
+            }
+            rest.first() == Some(id) && stays(*id)
+        });
+        self.rows.reserve_exact(members.len().saturating_sub(self.rows.len()));
+        for (at, id) in members.iter().enumerate() {
+            if self.rows.get(at).is_none_or(|(row, _)| row != id) {
+                self.rows.insert(at, (*id, progress(*id)));
+            }
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &Progress)> {

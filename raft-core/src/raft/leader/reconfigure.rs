@@ -12,7 +12,7 @@ use raft_proto::{ConfChangeV2, Entry, Index, NodeId, Payload};
 use super::Leader;
 use super::replication::{self, Empty, ReadCache};
 use crate::membership::{Configuration, PendingChange};
-use crate::progress::{Progress, ProgressTable, Promises};
+use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Next, Timer};
 use crate::report::{ConfChangeError, ConfChangeRefusal, TransferEnd};
 use crate::storage::Storage;
@@ -185,23 +185,20 @@ impl Leader {
 
     /// Keeps the progress of the remaining members. New members start without any, but count as active.
     fn rebuild_progress<S: Storage>(&mut self, common: &Common<S>, renewed: &[NodeId]) {
-        let mut before = core::mem::take(&mut self.progress);
         let window = super::window(&common.config);
         let next = common.log.last().index.max(Index::new(1));
-        self.progress = ProgressTable::new(&common.membership.members(), |id| {
-            let known = before.take(id);
+        // If this node led on after its removal, it can be added again. It has forgotten nothing.
+        let stays = |id| id == common.id() || !renewed.contains(&id);
+        self.progress.update(&common.membership.members(), stays, |id| {
             if id == common.id() {
-                // If this node led on after its removal, it can be added again. It has forgotten nothing.
-                return known.unwrap_or_else(|| Progress::of_leader(common.log.durable(), window));
+                return Progress::of_leader(common.log.durable(), window);
             }
-            known.filter(|_| !renewed.contains(&id)).unwrap_or_else(|| {
-                let mut progress = Progress::new(next, window);
-                progress.mark_active(common.clock.now());
-                if common.rules().doubts_peers {
-                    progress.must_catch_up();
-                }
-                progress
-            })
+            let mut progress = Progress::new(next, window);
+            progress.mark_active(common.clock.now());
+            if common.rules().doubts_peers {
+                progress.must_catch_up();
+            }
+            progress
         });
     }
 
