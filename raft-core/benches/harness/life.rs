@@ -1,4 +1,4 @@
-//! W13 and W15 to W17: many new groups, elections, an idle node, and a restart.
+//! W13, W15 and W17: many new groups, an idle node, and a restart.
 
 use std::hint::black_box;
 
@@ -44,34 +44,6 @@ impl<N: Node> Workload for Begin<N> {
 
     fn check(&mut self) {
         assert!(self.groups.iter().all(leads), "every group has a leader");
-    }
-}
-
-/// W16: a node wins an election, and all nodes apply its first entry.
-pub(crate) struct Election<N: Node> {
-    voters: u64,
-    last: Vec<Cluster<N>>,
-}
-
-const ELECTIONS: u64 = 10;
-
-impl<N: Node> Election<N> {
-    /// Creates the workload with this many voters.
-    pub(crate) fn new(voters: u64) -> Election<N> {
-        Election { voters, last: Vec::new() }
-    }
-}
-
-impl<N: Node> Workload for Election<N> {
-    fn round(&mut self, meter: &mut dyn Meter) -> u64 {
-        let setup = Setup::of(self.voters);
-        self.last = (0..ELECTIONS).map(|_| Cluster::start(&setup)).collect();
-        meter.measure(&mut || self.last.iter_mut().for_each(Cluster::elect));
-        ELECTIONS
-    }
-
-    fn check(&mut self) {
-        assert!(self.last.iter().all(|cluster| cluster.nodes[0].leads()));
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) mod weight;
 
 use catch_up::CatchUp;
 use groups::{Groups, Part};
-use life::{AtRest, Begin, Election, Restart};
+use life::{AtRest, Begin, Restart};
 use reads::Reads;
 use replicate::{Grown, Load, Pipeline, Replicate};
 
@@ -220,7 +220,6 @@ pub(crate) fn all<N: Node + 'static>() -> Vec<Spec> {
         Spec::new("W2", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::batches(256))),
         Spec::new("W2s", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::calls(256))),
         Spec::new("W3", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::batches(4096))),
-        Spec::new("W4", "proposal", |_| Replicate::<N>::boxed(Setup::of(5), Load::batches(256))),
         Spec::new("W5", "proposal", |_| Replicate::<N>::boxed(Setup::of(25), Load::batches(256))),
         Spec::new("W6", "proposal", |_| Box::new(Pipeline::<N>::new(256))),
         Spec::new("W7a", "node·tick", |scale| Groups::<N>::boxed(scale.pick(10_000, 100), Part::Leaders)),
@@ -234,19 +233,10 @@ pub(crate) fn all<N: Node + 'static>() -> Vec<Spec> {
         Spec::new("W12", "proposal", |_| Replicate::<N>::boxed(Setup::joint(), Load::batches(256))),
         Spec::new("W13a", "node·tick", |scale| Groups::<N>::boxed(scale.pick(100_000, 100), Part::Idle)),
         Spec::new("W13b", "group elected", |scale| Box::new(Begin::<N>::new(scale.pick(100_000, 100)))),
-        Spec::new("W14a", "entry at 10³", |_| Grown::<N>::boxed(Setup::of(3), 1_000, 3)),
-        Spec::new("W14b", "entry at 10⁵", |scale| {
-            Grown::<N>::boxed(Setup::of(3), scale.pick(100_000, 10_000), 3)
-        }),
-        Spec::new("W14c", "entry at 10⁷", |scale| {
-            Grown::<N>::boxed(Setup::of(3), scale.pick(10_000_000, 100_000), 3)
-        }),
+        Spec::new("W14a", "entry", |_| Grown::<N>::boxed(Setup::of(3), 1_000, 3)),
         Spec::new("W14d", "entry, none of 101 lags", |_| Grown::<N>::boxed(Setup::of(101), 1_000, 101)),
         Spec::new("W14e", "entry, one of 101 lags", |_| Grown::<N>::boxed(Setup::of(101), 1_000, 100)),
         Spec::new("W15", "question", |_| Box::new(AtRest::<N>::new())),
-        Spec::new("W16a", "election of 3", |_| Box::new(Election::<N>::new(3))),
-        Spec::new("W16b", "election of 5", |_| Box::new(Election::<N>::new(5))),
-        Spec::new("W16c", "election of 25", |_| Box::new(Election::<N>::new(25))),
         Spec::new("W17", "restart", |scale| Box::new(Restart::<N>::new(scale.pick(1_000_000, 10_000)))),
     ])
 }

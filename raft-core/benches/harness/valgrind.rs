@@ -17,6 +17,13 @@ fn counted_by_callgrind(part: &mut dyn FnMut()) {
     part();
 }
 
+/// Runs a part of a case, whose instructions count.
+pub(crate) fn counted<T>(part: impl FnOnce() -> T) -> T {
+    let (mut part, mut result) = (Some(part), None);
+    counted_by_callgrind(&mut || result = part.take().map(|part| part()));
+    result.unwrap()
+}
+
 /// Counts the instructions of the workloads and compares them with the baseline.
 pub(crate) fn main(specs: Vec<Spec>) -> ExitCode {
     if let Some(name) = asked_for() {
@@ -38,7 +45,7 @@ pub(crate) fn main(specs: Vec<Spec>) -> ExitCode {
 
 /// Returns the tools on which the counts depend: compiler, C library (its allocator and memory functions),
 /// valgrind and processor.
-fn tools() -> String {
+pub(crate) fn tools() -> String {
     let first_line = |program: &str| {
         let output = Command::new(program).arg("--version").output().ok()?;
         Some(String::from_utf8_lossy(&output.stdout).lines().next()?.trim().to_owned())
