@@ -15,8 +15,9 @@
 //! The greeting has the form of a read, so a leader without tickets repeats it. That leader gets plain
 //! proposals, whose outcome is unknown. Until the follower knows which kind it has, it holds its proposals.
 //!
-//! Without a receipt, the follower inquires after each election timeout. Once an entry of a later term is
-//! committed, the log decides.
+//! Without a receipt, the follower inquires after each election timeout. An inquiry that overtakes its ticket
+//! cancels it, so the first one waits longer while large tickets may be in flight. Once an entry of a later
+//! term is committed, the log decides.
 
 use alloc::collections::VecDeque;
 
@@ -32,6 +33,12 @@ use crate::trace::debug;
 
 /// The number of election timeouts after which a proposal without a receipt is given up.
 const MAX_TIMEOUTS: u64 = 4;
+
+/// The payload that may take an election timeout to reach the leader, as for the leader's large appends.
+const BYTES_PER_TIMEOUT: u64 = 2560 << 10;
+
+/// The most election timeouts by which large tickets delay an inquiry. One inquiry still leaves in time.
+const MAX_DELAY: u64 = MAX_TIMEOUTS - 2;
 
 /// The proposals of this node's caller that wait for a receipt. They outlive roles and terms.
 #[derive(Clone, Debug, Default, Hash)]
@@ -67,7 +74,10 @@ struct Forward {
     after: Index,
     /// The tick of the proposal.
     since: u64,
-    inquiries: u8,
+    /// The size of its payload.
+    bytes: u64,
+    /// The tick of the next inquiry, once the proposal has waited for an election timeout.
+    inquire_at: Option<u64>,
     /// The entries, until they are sent.
     held: Option<Entries>,
 }
@@ -122,8 +132,9 @@ impl Forwards {
     ) -> Result<(), ProposeError> {
         self.greet(common, to);
         let link = self.link(common).filter(|link| !matches!(link, Link::Greeted(_)));
+        let bytes = entries.payload_len();
         if link.is_none() {
-            let (bytes, limit) = (entries.payload_len(), common.config.max_uncommitted_bytes);
+            let limit = common.config.max_uncommitted_bytes;
             if self.held_bytes > 0 && self.held_bytes.saturating_add(bytes) > limit {
                 return Err(ProposeError::OverUncommittedLimit { limit });
             }
@@ -137,8 +148,8 @@ impl Forwards {
         // An entry of the leader's term shows that its log had reached that index.
         let after = if last.term == term { last.index } else { common.log.committed() };
         self.last = self.last.saturating_add(1);
-        let forward =
-            Forward { number: self.last, to, term, after, since, inquiries: 0, held: Some(entries) };
+        let (number, held) = (self.last, Some(entries));
+        let forward = Forward { number, to, term, after, since, bytes, inquire_at: None, held };
         match link {
             Some(link) => self.send(common, forward, link == Link::Tickets),
             None => self.waiting.push_back(forward),
@@ -228,10 +239,14 @@ impl Forwards {
                 .end(common, if is_lost { ForwardEnd::Lost } else { ForwardEnd::Unknown { to: forward.to } });
         }
         let floor = self.waiting.front().map_or(0, |forward| forward.number);
+        let bytes = self.waiting.iter().fold(0_u64, |sum, forward| sum.saturating_add(forward.bytes));
+        let delay =
+            (bytes.saturating_mul(timeout) / BYTES_PER_TIMEOUT).min(timeout.saturating_mul(MAX_DELAY));
         for forward in self.waiting.iter_mut().take_while(|it| it.held.is_none() && has_waited(it, 1)) {
-            let next = forward.inquiries.saturating_add(1);
-            if forward.term == common.term() && has_waited(forward, next.into()) {
-                forward.inquiries = next;
+            let due =
+                forward.inquire_at.get_or_insert(forward.since.saturating_add(timeout).saturating_add(delay));
+            if forward.term == common.term() && *due <= now {
+                *due = due.saturating_add(timeout);
                 forward.send_ticket(common, floor, Entries::default());
             }
         }

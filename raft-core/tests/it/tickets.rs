@@ -116,6 +116,23 @@ fn an_inquiry_rules_out_a_ticket_that_has_not_arrived() {
 }
 
 #[test]
+fn an_inquiry_waits_for_large_tickets_which_it_could_overtake() {
+    let command: &'static str = "a".repeat(1 << 20).leak();
+    for (count, ticks) in [(1, 15), (2, 20), (16, 30)] {
+        let mut cluster = three();
+        let mut late = Vec::from_iter((0..count).map(|_| intercept(&mut cluster, 2, command)));
+        cluster.rounds(ticks - 1);
+        assert!(cluster.answers(2).is_empty(), "{count} tickets");
+        // All but the first were only slow.
+        late.drain(1..).for_each(|ticket| cluster.deliver(ticket));
+        cluster.settle();
+        cluster.rounds(1);
+        let outcomes = Vec::from_iter(cluster.answers(2).into_iter().map(|(_, outcome)| outcome));
+        assert_eq!(outcomes, Vec::from_iter((2..=count).map(Ok).chain([Err(Lost)])), "{count} tickets");
+    }
+}
+
+#[test]
 fn a_node_that_waits_for_a_receipt_does_not_sleep() {
     let mut cluster = three();
     cluster.round();
