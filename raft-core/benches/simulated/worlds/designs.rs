@@ -1,6 +1,6 @@
 //! The kinds of world in which raft-core is behind by design. Each excuses only the price of that design.
 
-use super::draw::{Disturbance, World};
+use super::draw::{Bulk, Disturbance, IMPORT_COMMANDS, World};
 use super::judge::Excess;
 use super::measures::{Measure, Phase};
 use crate::simulated::model::{Log, MILLISECOND};
@@ -20,6 +20,10 @@ pub(super) enum Design {
     SuspectedLeader,
     /// The first successors campaign at short intervals, and overlap if a round trip is longer than those.
     OrderedSuccession,
+    /// A forwarded write is valid in one term, which is why its outcome is known. So those in flight to a
+    /// leader that hands over fail, where a plain proposal would be forwarded again. The worlds' clients
+    /// don't retry them.
+    TicketsOfOneTerm,
 }
 
 impl Design {
@@ -30,6 +34,9 @@ impl Design {
             StorageReads, UnknownWrites, WriteP99,
         };
 
+        if excess.phase == Phase::During && is_price_of_tickets(world, excess) {
+            return Some(Design::TicketsOfOneTerm);
+        }
         if excess.phase != Phase::During || matches!(excess.measure, BytesSent | StorageReads) {
             return None;
         }
@@ -62,4 +69,17 @@ impl Design {
             None
         }
     }
+}
+
+/// Returns whether an excess is at most the import that was in flight at each transfer, and the writes of a
+/// round trip.
+fn is_price_of_tickets(world: &World, excess: &Excess) -> bool {
+    let is_import = matches!(world.bulk, Bulk::Import(_));
+    if !(world.model.precommits && world.disturbance == Disturbance::Transfer && is_import) {
+        return false;
+    }
+    let in_flight = IMPORT_COMMANDS + world.model.round_trip.div_ceil(world.interval);
+    let is_failure = matches!(excess.measure, Measure::FailedWrites | Measure::UnknownWrites);
+    // The bytes are divided by those that are committed, which then lack the import.
+    excess.measure == Measure::BytesSent || is_failure && excess.own - excess.other <= world.count * in_flight
 }
