@@ -10,7 +10,7 @@ use alloc::boxed::Box;
 use raft_proto::{ConfChangeV2, Entry, Index, NodeId, Payload};
 
 use super::Leader;
-use super::replication::{self, Empty, ReadCache};
+use super::sending::{self, Empty, ReadCache};
 use crate::membership::{Configuration, PendingChange};
 use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Next, Timer};
@@ -168,7 +168,7 @@ impl Leader {
         let (me, empty) = (common.id(), if advanced { Empty::Allowed } else { Empty::NotAllowed });
         let mut cache = ReadCache::default();
         for (id, peer) in self.progress.iter_mut().filter(|(id, _)| *id != me) {
-            replication::send_log(common, id, peer, empty, &mut cache);
+            sending::send_log(common, id, peer, empty, &mut cache);
         }
         // With fewer voters, the replies received so far may be a quorum.
         self.release_confirmed(common);

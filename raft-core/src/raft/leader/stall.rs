@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use raft_proto::NodeId;
 
-use super::{Leader, replication};
+use super::{Leader, sending};
 use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Survey};
 use crate::raft::context::Route;
@@ -133,7 +133,7 @@ impl Leader {
         if common.is_paused(id) || (peer.has_advanced && self.stall.awaited == Some(Awaited::Entry)) {
             return true;
         }
-        match replication::next_entries(common, peer.first_unacknowledged()) {
+        match sending::next_entries(common, peer.first_unacknowledged()) {
             Ok(append) if !peer.is_snapshot() => {
                 append.payload_len() > MIN_LINK_BYTES.saturating_mul(timeouts)
             }

@@ -12,7 +12,7 @@ use core::cmp::Reverse;
 use raft_proto::{Body, NodeId};
 
 use super::Leader;
-use super::replication::{self, Empty, ReadCache};
+use super::sending::{self, Empty, ReadCache};
 use crate::error::TransferError;
 use crate::progress::{Progress, Promises};
 use crate::raft::common::Common;
@@ -67,7 +67,7 @@ impl Leader {
         if self.may_take_over(common, to) && self.is_ready_to_lead(common, to) {
             self.send_timeout_now(common, to);
         } else if let Some(peer) = self.progress.get_mut(to) {
-            replication::send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
+            sending::send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
         }
         Ok(())
     }
