@@ -21,7 +21,8 @@ pub enum WriteFailure {
     Refused(ProposeError),
     /// The leader refused the membership change. It will never be applied.
     ChangeRefused(ConfChangeRefusal),
-    /// The forwarded proposal got lost, or the leader changed. The command will never be applied.
+    /// The forwarded proposal got lost, or the leader changed. The command will never be applied. Learning of
+    /// a loss takes one to two election timeouts, and up to four while megabytes of proposals wait.
     Lost,
     /// The forwarded command is committed. This node had applied it before the leader's receipt arrived, so
     /// its result is gone.

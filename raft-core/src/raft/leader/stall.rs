@@ -6,7 +6,7 @@
 //!
 //! Each survey that finds a quorum of others puts one question to the leader: **will the work that it has in
 //! flight end the wait?** If so, another leader would only have to begin that work again. After the third
-//! no, the leader steps down.
+//! no, the leader steps down. etcd's nodes don't reply to a survey, so a leader never gives way to them.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
