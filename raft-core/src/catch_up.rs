@@ -48,6 +48,9 @@ pub struct CatchUp<G> {
     max_snapshots: usize,
     /// The groups that may need a turn, in order. Each is listed once.
     waiting: VecDeque<G>,
+    /// The number of them that were passed over since the last tick, while all snapshots' turns were taken.
+    /// Otherwise each call would inspect all groups of a machine that has lost its disk.
+    passed: usize,
     turns: Vec<(G, Turn)>,
 }
 
@@ -70,6 +73,7 @@ impl<G: Copy + PartialEq> CatchUp<G> {
             max_sending: 2,
             max_snapshots: 2,
             waiting,
+            passed: 0,
             turns: Vec::new(),
         }
     }
@@ -100,10 +104,12 @@ impl<G: Copy + PartialEq> CatchUp<G> {
     pub fn on_elected(&mut self, group: G) {
         self.waiting.retain(|other| *other != group);
         self.waiting.push_front(group);
+        self.passed = 0;
     }
 
     /// Advances the clock that ends turns without progress. Call this once for each tick of your nodes.
     pub fn tick(&mut self) {
+        self.passed = 0;
         for (_, turn) in &mut self.turns {
             turn.idle_ticks = turn.idle_ticks.saturating_add(1);
         }
@@ -130,21 +136,22 @@ impl<G: Copy + PartialEq> CatchUp<G> {
         if queued_bytes >= self.max_queued_bytes || sending >= self.max_sending {
             return None;
         }
-        let mut at = 0;
+        let is_crowded = snapshots >= self.max_snapshots;
+        let mut at = if is_crowded { self.passed } else { 0 };
         while let Some(&group) = self.waiting.get(at) {
             let Some(node) = find(groups, group) else {
-                self.waiting.remove(at);
+                self.stop_waiting(at);
                 continue;
             };
             let status = node.inspect().peer(peer);
-            let must_wait = |status: &PeerStatus| {
-                !has_responded(status) || (snapshots >= self.max_snapshots && needs_snapshot(node, status))
-            };
+            let must_wait =
+                |status: &PeerStatus| !has_responded(status) || (is_crowded && needs_snapshot(node, status));
             if status.as_ref().is_some_and(must_wait) {
                 at = at.saturating_add(1);
+                self.passed = if is_crowded { at } else { self.passed };
                 continue;
             }
-            self.waiting.remove(at);
+            self.stop_waiting(at);
             match (node.inspect().why_paused(peer), status) {
                 (Some(WhyPaused::PausedByCaller), Some(status)) => {
                     self.turns.push((group, Turn::begin(node, &status)));
@@ -158,6 +165,11 @@ impl<G: Copy + PartialEq> CatchUp<G> {
             return Some(group);
         }
         None
+    }
+
+    fn stop_waiting(&mut self, at: usize) {
+        self.waiting.remove(at);
+        self.passed = self.passed.saturating_sub((at < self.passed).into());
     }
 }
 

@@ -6,8 +6,8 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use raft_core::{
-    ConfChangeKind, ConfChangeProposal, ConfChangeSingle, ConfChangeV2, Config, Entries, Entry, Index,
-    Message, Payload, Pending, ReadMode, Storage, Term,
+    CatchUp, ConfChangeKind, ConfChangeProposal, ConfChangeSingle, ConfChangeV2, Config, Entries, Entry,
+    Index, Message, Payload, Pending, ReadMode, Storage, Term,
 };
 
 use crate::harness::valgrind::counted;
@@ -68,6 +68,8 @@ pub(crate) const CASES: &[Case] = &[
     case("election", "voter", VOTERS, election),
     case("joint_changes", "change·member", LEARNERS, joint_changes),
     case("status", "member", LEARNERS, status),
+    // Many groups.
+    case("empty_machine", "group", [10, 100, 1_000], empty_machine),
     // Many appends in flight.
     case("first_lost", "append", WINDOW, |size| mishap(size, |appends| _ = appends.pop_front())),
     case("half_lost", "append", WINDOW, |size| {
@@ -278,6 +280,35 @@ fn joint_changes(learners: u64) -> u64 {
 fn status(learners: u64) -> u64 {
     let mut net = Net::elected(Shape { learners, ..THREE });
     counted(|| (0..100).map(|_| black_box(net.leader().status()).progress.len() as u64).sum())
+}
+
+/// Node 3 has none of the entries of any group, and gets them two groups at a time.
+fn empty_machine(groups: u64) -> u64 {
+    let group = |_| {
+        let mut net = Net::start(THREE, |_| THREE.storage(&Entries::default(), 0));
+        net.running = 2;
+        net.elect();
+        net.inboxes[2].clear();
+        net.running = 3;
+        net
+    };
+    let mut nets = Vec::from_iter((0..groups).map(group));
+    let mut catch_up = CatchUp::begin(id(3), nets.iter_mut().map(Net::leader).enumerate());
+    for net in &mut nets {
+        net.leader().tick();
+        net.run();
+    }
+    counted(|| {
+        let mut turns = VecDeque::new();
+        for _ in 0..groups {
+            while let Some(group) = catch_up.resume_next(0, &mut nets, |all, at| Some(all[at].leader())) {
+                turns.push_back(group);
+            }
+            assert!(turns.len() <= 2);
+            nets[turns.pop_front().unwrap()].converge();
+        }
+    });
+    groups
 }
 
 /// The leader has sent one append for each write to node 3. `befall` loses or reorders them.
