@@ -140,6 +140,12 @@ impl Missing {
         Some(append)
     }
 
+    pub(super) fn clear(&mut self) {
+        self.appends.clear();
+        self.orders.iter_mut().for_each(VecDeque::clear);
+        self.copies_in_flight = 0;
+    }
+
     /// Replaces the append that ends where this one does.
     pub(super) fn replace(&mut self, append: Append) {
         let at = self.place(append.last);
@@ -152,7 +158,10 @@ impl Missing {
     }
 
     fn place(&self, index: Index) -> usize {
-        self.appends.partition_point(|it| it.last < index)
+        match self.appends.back() {
+            Some(last) if last.last >= index => self.appends.partition_point(|it| it.last < index),
+            Some(_) | None => self.appends.len(),
+        }
     }
 
     #[inline(never)]
@@ -160,7 +169,11 @@ impl Missing {
         self.copies_in_flight = self.copies_in_flight.saturating_add(append.is_copy_in_flight().into());
         append.ranks(|order, rank| {
             if let Some(keys) = self.orders.get_mut(order as usize) {
-                keys.insert(place_of(keys, (rank, append.last)), (rank, append.last));
+                let key = (rank, append.last);
+                match place_of(keys, key) {
+                    end if end == keys.len() => keys.push_back(key),
+                    at => keys.insert(at, key),
+                }
             }
         });
     }
