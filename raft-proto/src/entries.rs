@@ -56,8 +56,10 @@ impl Sums {
 
     /// Adds an entry of any kind.
     #[cfg(feature = "wire")]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn add_entry(&mut self, entry: &Entry) {
-        self.add(entry.encoded_len(), entry.payload.len());
+        let (len, field_len) = entry.payload.lens();
+        self.add(entry.position_len().saturating_add(field_len), len);
         self.has_conf_change |= entry.payload.is_conf_change();
     }
 
@@ -110,6 +112,15 @@ impl Entries {
         Ok(Entries { batch: Some(entries), part: Part::default() }.with(sums))
     }
 
+    /// Returns a batch of one entry, which is cheaper to move into its allocation than to write there.
+    #[cfg(feature = "wire")]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
+    pub(crate) fn lone(entry: Entry) -> Entries {
+        let mut sums = Sums::default();
+        sums.add_entry(&entry);
+        Entries { batch: Some(Arc::new([entry])), part: Part::default() }.with(sums)
+    }
+
     fn new(batch: Arc<[Entry]>, before: u32, after: u32) -> Entries {
         let uncounted = Entries { batch: Some(batch), part: Part { before, after, ..Part::default() } };
         let sums = Sums::of(&uncounted);
@@ -133,6 +144,7 @@ impl Entries {
 
     /// Returns the sum of the entries' [`Entry::encoded_len`], in bytes. It is computed when the batch is
     /// created, unless it exceeds 32 bits.
+    #[inline]
     pub fn encoded_len(&self) -> u64 {
         if self.part.encoded == u32::MAX {
             sum_of(self, Entry::encoded_len)

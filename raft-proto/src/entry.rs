@@ -175,7 +175,7 @@ fn count(len: usize) -> u64 {
 
 /// Returns the length of a number as a varint, which holds seven bits per byte.
 #[inline]
-const fn varint_len(value: u64) -> u64 {
+pub(crate) const fn varint_len(value: u64) -> u64 {
     // Equals `bits.div_ceil(7)` for 1 to 64 bits, without a division.
     let bits = 64_u32.wrapping_sub((value | 1).leading_zeros());
     (bits.wrapping_mul(9).wrapping_add(64) >> 6) as u64

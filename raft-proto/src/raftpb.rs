@@ -80,6 +80,7 @@ macro_rules! conversions {
         impl TryFrom<$name> for crate::$name {
             type Error = DecodeError;
 
+            #[inline]
             fn try_from(raw: $name) -> Result<crate::$name, DecodeError> {
                 to_plain::$function(raw)
             }

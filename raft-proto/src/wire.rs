@@ -76,5 +76,9 @@ pub use prost::ProstMessage;
 /// it moves.
 pub const AMPLIFICATION: usize = 32;
 
+/// Whether the encoder's runs and the decoder's path for a lone command are compiled. On a device without an
+/// operating system, flash is scarcer than time.
+const FAST_PATHS: bool = !cfg!(target_os = "none");
+
 /// The context of a vote request if the leader asked for the campaign.
 pub(crate) const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::generated::{self as raftpb, Forwarding, MessageType};
+use crate::entries::Sums;
 use crate::wire::{CAMPAIGN_TRANSFER, DecodeError, decode_conf_change, decode_conf_change_v2};
 use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
@@ -16,7 +17,13 @@ use crate::{
 
 type Result<T> = core::result::Result<T, DecodeError>;
 
-pub(super) fn message(raw: raftpb::Message) -> Result<Message> {
+#[inline]
+pub(super) fn message(mut raw: raftpb::Message) -> Result<Message> {
+    take_message(&mut raw)
+}
+
+/// Takes the entries and byte strings out of `raw`, which is too large to move cheaply.
+fn take_message(raw: &mut raftpb::Message) -> Result<Message> {
     if !raw.responses.is_empty() {
         return Err(DecodeError::Responses);
     }
@@ -98,21 +105,21 @@ fn message_type(raw: Option<i32>) -> Result<MessageType> {
     MessageType::try_from(raw).map_err(|_| DecodeError::UnknownMessageType(raw))
 }
 
-fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
+fn body(kind: MessageType, raw: &mut raftpb::Message) -> Result<Body> {
     Ok(match kind {
-        MessageType::MsgProp => Body::Propose(Propose { entries: proposals(raw.entries)? }),
+        MessageType::MsgProp => Body::Propose(Propose { entries: proposals(&mut raw.entries)? }),
         MessageType::MsgApp => Body::AppendEntries(AppendEntries {
             prev: position(raw.log_term, raw.index)?,
-            entries: entries(raw.entries)?,
+            entries: entries(&mut raw.entries)?,
             commit: index(raw.commit)?,
         }),
-        MessageType::MsgAppResp => Body::AppendEntriesReply(append_entries_reply(&raw)?),
-        MessageType::MsgVote => Body::RequestVote(request_vote(&raw)?),
-        MessageType::MsgVoteResp => Body::RequestVoteReply(vote_reply(&raw)?),
-        MessageType::MsgPreVote => Body::PreVote(request_vote(&raw)?),
-        MessageType::MsgPreVoteResp => Body::PreVoteReply(vote_reply(&raw)?),
+        MessageType::MsgAppResp => Body::AppendEntriesReply(append_entries_reply(raw)?),
+        MessageType::MsgVote => Body::RequestVote(request_vote(raw)?),
+        MessageType::MsgVoteResp => Body::RequestVoteReply(vote_reply(raw)?),
+        MessageType::MsgPreVote => Body::PreVote(request_vote(raw)?),
+        MessageType::MsgPreVoteResp => Body::PreVoteReply(vote_reply(raw)?),
         MessageType::MsgSnap => {
-            let snapshot = snapshot(raw.snapshot.unwrap_or_default())?;
+            let snapshot = snapshot(raw.snapshot.take().unwrap_or_default())?;
             if snapshot.metadata.index.is_zero() {
                 return Err(DecodeError::NoSnapshot);
             }
@@ -121,17 +128,17 @@ fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
         MessageType::MsgHeartbeat => Body::Heartbeat(Heartbeat {
             commit: index(raw.commit)?,
             match_position: position(raw.relied_term, raw.relied_match)?,
-            context: raw.context.unwrap_or_default(),
+            context: raw.context.take().unwrap_or_default(),
         }),
         MessageType::MsgHeartbeatResp => match raw.forwarding() {
             Forwarding::None => {
-                Body::HeartbeatReply(HeartbeatReply { context: raw.context.unwrap_or_default() })
+                Body::HeartbeatReply(HeartbeatReply { context: raw.context.take().unwrap_or_default() })
             }
             Forwarding::Ticket => Body::Ticket(Ticket {
                 incarnation: raw.read_id(),
                 number: raw.index(),
                 floor: raw.commit(),
-                entries: proposals(raw.entries)?,
+                entries: proposals(&mut raw.entries)?,
             }),
             Forwarding::Receipt => Body::Receipt(Receipt {
                 incarnation: raw.read_id(),
@@ -146,12 +153,12 @@ fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
         MessageType::MsgTimeoutNow => Body::TimeoutNow,
         MessageType::MsgReadIndex => Body::ReadIndex(ReadIndex {
             id: raw.read_id.unwrap_or_default(),
-            context: read_context(raw.entries)?,
+            context: read_context(&mut raw.entries)?,
             lease: raw.lease_read.unwrap_or_default(),
         }),
         MessageType::MsgReadIndexResp => Body::ReadIndexReply(ReadIndexReply {
             id: raw.read_id.unwrap_or_default(),
-            context: read_context(raw.entries)?,
+            context: read_context(&mut raw.entries)?,
             index: index(raw.index)?,
         }),
         MessageType::MsgHup
@@ -214,6 +221,7 @@ fn vote_reply(raw: &raftpb::Message) -> Result<VoteReply> {
 
 /// Returns the payload. An entry without data was written by a leader itself, and its type tells which one it
 /// is. Only here does a missing field differ from a zero one.
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn payload(kind: Option<i32>, data: Option<Bytes>) -> Result<Payload> {
     let number = kind.unwrap_or_default();
     let Ok(known) = raftpb::EntryType::try_from(number) else {
@@ -233,41 +241,63 @@ fn payload(kind: Option<i32>, data: Option<Bytes>) -> Result<Payload> {
     })
 }
 
-pub(super) fn entry(raw: raftpb::Entry) -> Result<Entry> {
-    Ok(Entry { term: term(raw.term)?, index: index(raw.index)?, payload: payload(raw.r#type, raw.data)? })
+pub(super) fn entry(mut raw: raftpb::Entry) -> Result<Entry> {
+    take_entry(&mut raw)
+}
+
+#[cfg_attr(not(target_os = "none"), inline(always))]
+fn take_entry(raw: &mut raftpb::Entry) -> Result<Entry> {
+    Ok(Entry {
+        term: term(raw.term)?,
+        index: index(raw.index)?,
+        payload: payload(raw.r#type, raw.data.take())?,
+    })
 }
 
 /// Returns an entry without a position in the log. Clients propose only commands and membership changes, so
 /// missing data counts as empty data.
-fn proposal(raw: raftpb::Entry) -> Result<Entry> {
-    let data = Some(raw.data.unwrap_or_default());
-    entry(raftpb::Entry { term: None, index: None, data, ..raw })
+fn proposal(raw: &mut raftpb::Entry) -> Result<Entry> {
+    let data = Some(raw.data.take().unwrap_or_default());
+    Ok(Entry { payload: payload(raw.r#type, data)?, ..Entry::default() })
 }
 
-fn entries(raw: Vec<raftpb::Entry>) -> Result<Entries> {
-    convert(raw, entry)
+#[allow(
+    clippy::redundant_closure,
+    reason = "the function itself would be called through a shim that isn't inlined"
+)]
+fn entries(raw: &mut [raftpb::Entry]) -> Result<Entries> {
+    convert(
+        raw,
+        #[cfg_attr(not(target_os = "none"), inline(always))]
+        |raw| take_entry(raw),
+    )
 }
 
-fn proposals(raw: Vec<raftpb::Entry>) -> Result<Entries> {
+fn proposals(raw: &mut [raftpb::Entry]) -> Result<Entries> {
     convert(raw, proposal)
 }
 
-/// Uses a loop because `collect` into a `Result` doesn't know the number of elements and would grow the list
-/// repeatedly.
-fn convert(raw: Vec<raftpb::Entry>, one: fn(raftpb::Entry) -> Result<Entry>) -> Result<Entries> {
-    let mut entries = Vec::with_capacity(raw.len());
-    for raw in raw {
-        entries.push(one(raw)?);
+/// Converts the entries directly into their final memory.
+fn convert(raw: &mut [raftpb::Entry], one: impl Fn(&mut raftpb::Entry) -> Result<Entry>) -> Result<Entries> {
+    if let [raw] = raw {
+        return Ok(Entries::lone(one(raw)?));
     }
-    Ok(entries.into())
+    Entries::filled(raw.len(), |entries| {
+        let mut sums = Sums::default();
+        for (entry, raw) in entries.iter_mut().zip(raw) {
+            *entry = one(raw)?;
+            sums.add_entry(entry);
+        }
+        Ok(sums)
+    })
 }
 
 /// Returns the caller's bytes in a read request or its reply: the data of the only entry. The other fields of
 /// that entry are ignored.
-fn read_context(raw: Vec<raftpb::Entry>) -> Result<Bytes> {
-    match <[raftpb::Entry; 1]>::try_from(raw) {
-        Ok([entry]) => Ok(entry.data.unwrap_or_default()),
-        Err(raw) => Err(DecodeError::NotOneContext(raw.len())),
+fn read_context(raw: &mut [raftpb::Entry]) -> Result<Bytes> {
+    match raw {
+        [entry] => Ok(entry.data.take().unwrap_or_default()),
+        _ => Err(DecodeError::NotOneContext(raw.len())),
     }
 }
 

@@ -65,6 +65,7 @@ macro_rules! fields {
             use super::Key;
 
             $(pub(in super::super) const $field: Key = Key::$kind($number);)*
+            const _: () = assert!($($field.get() < 0x4000)&&*, "keys must fit into two bytes");
 
             /// Returns whether the message has a field with this number.
             pub(in super::super) fn has(field: u32) -> bool {

@@ -53,24 +53,28 @@ impl<'a> Reader<'a> {
     /// Reads a number.
     #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn varint(&mut self) -> Result<u64> {
-        // Nearly all numbers (keys, lengths, terms, indexes) take at most four bytes.
-        let mut at = self.at;
         let mut value = 0;
-        for shift in [0_u32, 7, 14, 21] {
+        for place in 0..10_u32 {
+            let at = self.at.wrapping_add(place as usize);
             let byte = *self.bytes.get(at).ok_or(Flaw::Truncated)?;
-            at = at.wrapping_add(1);
-            value |= u64::from(byte & 0x7f).wrapping_shl(shift);
-            if byte < 0x80 {
-                self.at = at;
+            value |= u64::from(byte & 0x7f).wrapping_shl(place.wrapping_mul(7));
+            // Only one bit of the tenth byte fits into 64 bits.
+            if byte < if place == 9 { 2 } else { 0x80 } {
+                self.at = at.wrapping_add(1);
                 return Ok(value);
             }
         }
-        (value, self.at) = long_varint(self.bytes, self.at)?;
-        Ok(value)
+        Err(Flaw::VarintTooLong)
+    }
+
+    /// Reads a number if the next field has this key, which must take a single byte. Returns zero otherwise.
+    #[cfg_attr(not(target_os = "none"), inline(always))]
+    pub(super) fn number_if_next(&mut self, key: Key) -> Result<u64> {
+        if self.eat(key) { self.varint() } else { Ok(0) }
     }
 
     /// Reads an `int32` or an enum. Bits that don't fit are cut off.
-    #[inline]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn int32(&mut self) -> Result<i32> {
         Ok(self.varint()? as i32)
     }
@@ -200,24 +204,4 @@ fn wire_type(key: Key) -> Result<WireType> {
         return Err(Flaw::FieldNumber);
     }
     key.wire_type().ok_or(Flaw::UnknownWireType)
-}
-
-/// Reads a number of any length. Returns it, and the position after it.
-#[inline(never)]
-fn long_varint(bytes: &[u8], start: usize) -> Result<(u64, usize)> {
-    let mut value = 0;
-    let mut at = start;
-    for shift in (0..64_u32).step_by(7) {
-        let byte = *bytes.get(at).ok_or(Flaw::Truncated)?;
-        at = at.wrapping_add(1);
-        value |= u64::from(byte & 0x7f).wrapping_shl(shift);
-        if byte < 0x80 {
-            // Only one bit of the tenth byte fits into 64 bits.
-            if shift == 63 && byte > 1 {
-                return Err(Flaw::VarintTooLong);
-            }
-            return Ok((value, at));
-        }
-    }
-    Err(Flaw::VarintTooLong)
 }

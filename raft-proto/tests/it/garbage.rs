@@ -9,6 +9,7 @@ use raft_proto::strategy;
 use raft_proto::wire::{self, DecodeError};
 use raft_proto::{AppendEntries, Body, Entry, Message, Propose};
 
+use crate::boundaries;
 use crate::prost::{self, Refusal};
 use crate::text::{bytes, encoded};
 
@@ -137,6 +138,25 @@ fn protobuf() -> impl Strategy<Value = Vec<u8>> {
     (0..25_u8, fields(MESSAGE, 8)).prop_map(|(kind, fields)| [vec![8, kind, 16, 1, 24, 2], fields].concat())
 }
 
+/// The fields of appends and their replies in the usual order, and sometimes others after them. Each may be
+/// missing or out of range, so a message often has several errors.
+fn ordered_protobuf() -> impl Strategy<Value = Vec<u8>> {
+    let number = |field: u64| {
+        proptest::option::weighted(0.8, boundaries::number())
+            .prop_map(move |number| number.map_or(Vec::new(), |n| [varint(field * 8), varint(n)].concat()))
+    };
+    let command = (number(2), number(3), vec(any::<u8>(), 0..3))
+        .prop_map(|(term, index, data)| [term, index, vec![0x22], delimited(&data)].concat());
+    let entry = prop_oneof![8 => command, 1 => vec(any::<u8>(), 0..4)]
+        .prop_map(|entry| [vec![0x3a], delimited(&entry)].concat());
+    let kind = prop_oneof![Just(3), 0..25_u8];
+    (kind, [2, 3, 4, 5, 6].map(number), vec(entry, 0..3), number(8), fields(MESSAGE, 1)).prop_map(
+        |(kind, head, entries, commit, more)| {
+            [vec![8, kind], head.concat(), entries.concat(), commit, more].concat()
+        },
+    )
+}
+
 fn concat(fields: Vec<(u64, (u64, Vec<u8>))>) -> Vec<u8> {
     fields
         .into_iter()
@@ -219,6 +239,16 @@ proptest! {
     #[test]
     fn damaged_messages(message in strategy::message(), damages in vec(damage(), 0..5)) {
         decode_as_everything(&damaged(encoded(&message, wire::encode_message), damages));
+    }
+
+    #[test]
+    fn protobuf_in_the_usual_order(input in ordered_protobuf()) {
+        let _ = decode_and_round_trip(&input.into());
+    }
+
+    #[test]
+    fn damaged_appends_at_boundaries(message in boundaries::append(), damages in vec(damage(), 0..3)) {
+        let _ = decode_and_round_trip(&damaged(encoded(&message, wire::encode_message), damages));
     }
 
     #[test]

@@ -10,6 +10,7 @@
     clippy::arithmetic_side_effects
 )]
 
+mod boundaries;
 mod by_hand;
 mod by_hand_stored;
 mod frames;

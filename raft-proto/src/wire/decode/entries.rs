@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use core::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::changes::{read_conf_change, read_conf_change_v2};
 use super::{NESTED, Result, index, term};
@@ -11,22 +11,26 @@ use crate::entries::Sums;
 use crate::entry::bytes_field_len;
 use crate::wire::numbers::{entry, entry_type, message};
 use crate::wire::reader::Reader;
-use crate::wire::{DecodeError, Flaw};
+use crate::wire::{DecodeError, FAST_PATHS, Flaw};
 use crate::{Entries, Entry, Index, Payload, Term};
 
 /// The entries of a message, not yet decoded.
 #[derive(Clone, Copy, Default)]
-pub(super) struct RawEntries<'a> {
-    /// Positioned before the first entry that hasn't been read.
-    reader: Reader<'a>,
+pub(super) struct RawEntries {
+    /// The position of the first entry's key in the input.
+    start: usize,
     pub(super) count: usize,
 }
 
-impl<'a> RawEntries<'a> {
-    /// Counts the entry whose key, a single byte, is at `here`, and all entries that follow it directly.
+impl RawEntries {
+    /// Counts and skips the entries that are next in the reader, as far as their keys take a single byte.
     #[cfg_attr(not(target_os = "none"), inline(always))]
-    pub(super) fn count(&mut self, mut here: Reader<'a>, reader: &mut Reader<'a>) -> Result<(), Flaw> {
+    pub(super) fn count(&mut self, reader: &mut Reader<'_>) -> Result<(), Flaw> {
         loop {
+            let here = *reader;
+            if !reader.eat(message::ENTRIES) {
+                return Ok(());
+            }
             reader.bytes()?;
             self.note(here);
             // The start of the next entry is known only after this one's length has been read, so the
@@ -38,39 +42,51 @@ impl<'a> RawEntries<'a> {
             while head.is_some() && reader.peek() == head && reader.advance(len).is_some() {
                 self.note(here);
             }
-            here = *reader;
-            if !reader.eat(message::ENTRIES) {
-                return Ok(());
-            }
         }
     }
 
     /// Records one more entry. `here` is the position of its key.
     #[cfg_attr(not(target_os = "none"), inline(always))]
-    pub(super) fn note(&mut self, here: Reader<'a>) {
+    pub(super) fn note(&mut self, here: Reader<'_>) {
         if self.count == 0 {
-            self.reader = here;
+            self.start = here.position();
         }
         self.count = self.count.wrapping_add(1);
     }
 
-    /// Returns a reader for the next entry. Skips other fields before it.
-    #[cfg_attr(not(target_os = "none"), inline(always))]
-    pub(super) fn next(&mut self) -> Result<Reader<'a>, Flaw> {
-        if !self.reader.eat(message::ENTRIES) {
-            self.reader.pass_until(message::ENTRIES)?;
-        }
-        self.reader.message()
+    /// Returns a reader that is positioned before the first entry.
+    pub(super) fn reader(self, source: &[u8]) -> Reader<'_> {
+        Reader::of(source, self.start..source.len())
     }
 
-    pub(super) fn check(mut self) -> Result<(), Flaw> {
-        (0..self.count).try_for_each(|_| RawEntry::read(self.next()?, NESTED).map(drop))
+    pub(super) fn check(self, source: &[u8]) -> Result<(), Flaw> {
+        let mut reader = self.reader(source);
+        (0..self.count).try_for_each(|_| RawEntry::read(next_entry(&mut reader)?, NESTED).map(drop))
+    }
+
+    /// Reads the entries of an append. A lone command takes `source` for its data, which saves two changes of
+    /// the reference count. No entries are left to check then.
+    #[cfg_attr(not(target_os = "none"), inline(always))]
+    pub(super) fn read(&mut self, source: &mut Bytes) -> Result<Entries> {
+        if self.count == 0 {
+            return Ok(Entries::default());
+        }
+        if FAST_PATHS
+            && self.count == 1
+            && let Some(Command { term, index, data, .. }) =
+                Command::read(next_entry(&mut self.reader(source))?)
+            && !data.is_empty()
+        {
+            self.count = 0;
+            return Ok(Entries::lone(Entry::normal(term, index, take_slice(source, data))));
+        }
+        self.read_batch(source)
     }
 
     #[inline(never)]
-    pub(super) fn read(self, source: &Bytes) -> Result<Entries> {
+    fn read_batch(self, source: &Bytes) -> Result<Entries> {
         let mut reader = EntriesReader {
-            raw: self,
+            reader: self.reader(source),
             source,
             last_len: 0,
             template: RunTemplate::NEVER,
@@ -98,16 +114,35 @@ impl<'a> RawEntries<'a> {
         })
     }
 
-    pub(super) fn read_proposals(mut self, source: &Bytes) -> Result<Entries> {
+    pub(super) fn read_proposals(self, source: &Bytes) -> Result<Entries> {
+        let mut reader = self.reader(source);
         Entries::filled(self.count, |entries| {
             let mut sums = Sums::default();
             for entry in entries {
-                *entry = RawEntry::read(self.next()?, NESTED)?.proposal(source)?;
+                *entry = RawEntry::read(next_entry(&mut reader)?, NESTED)?.proposal(source)?;
                 sums.add_entry(entry);
             }
             Ok(sums)
         })
     }
+}
+
+/// Takes the bytes, and returns a range of them.
+#[cfg_attr(not(target_os = "none"), inline(always))]
+fn take_slice(source: &mut Bytes, range: Range<usize>) -> Bytes {
+    let mut bytes = core::mem::take(source);
+    bytes.truncate(range.end);
+    bytes.advance(range.start.min(bytes.len()));
+    bytes
+}
+
+/// Returns a reader for the next entry of a message. Skips other fields before it.
+#[cfg_attr(not(target_os = "none"), inline(always))]
+pub(super) fn next_entry<'a>(reader: &mut Reader<'a>) -> Result<Reader<'a>, Flaw> {
+    if !reader.eat(message::ENTRIES) {
+        reader.pass_until(message::ENTRIES)?;
+    }
+    reader.message()
 }
 
 /// Puts a command's data into its entry. An entry without data is already complete.
@@ -121,7 +156,8 @@ fn put(entry: &mut Entry, data: Bytes) {
 
 /// The state of decoding the entries of a message.
 struct EntriesReader<'a> {
-    raw: RawEntries<'a>,
+    /// Positioned before the first entry that hasn't been read.
+    reader: Reader<'a>,
     source: &'a Bytes,
     /// The length of the previous entry.
     last_len: usize,
@@ -134,7 +170,7 @@ impl EntriesReader<'_> {
     /// entry is complete.
     #[cfg_attr(not(target_os = "none"), inline(always))]
     fn next(&mut self, entry: &mut Entry) -> Result<Range<usize>> {
-        if let Some((index, data)) = self.template.read(&mut self.raw.reader) {
+        if let Some((index, data)) = self.template.read(&mut self.reader) {
             entry.term = self.template.term;
             entry.index = index;
             self.sums.add(self.template.encoded_len, data.len() as u64);
@@ -145,8 +181,8 @@ impl EntriesReader<'_> {
 
     #[inline(never)]
     fn next_of_any_kind(&mut self, entry: &mut Entry) -> Result<Range<usize>> {
-        let start = self.raw.reader;
-        let reader = self.raw.next()?;
+        let start = self.reader;
+        let reader = next_entry(&mut self.reader)?;
         // An entry without data is complete. The empty range tells the caller.
         let command = Command::read(reader).filter(|command| !command.data.is_empty());
         let Some(command) = command else {
@@ -160,7 +196,7 @@ impl EntriesReader<'_> {
         let encoded_len = entry.position_len().wrapping_add(bytes_field_len(data_len));
         self.sums.add(encoded_len, data_len);
         // Two entries of equal length may be the start of a run.
-        let len = self.raw.reader.position().wrapping_sub(start.position());
+        let len = self.reader.position().wrapping_sub(start.position());
         if len == self.last_len {
             self.template = RunTemplate::new(start, len, &command, encoded_len).unwrap_or(RunTemplate::NEVER);
         }

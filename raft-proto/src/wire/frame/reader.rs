@@ -56,21 +56,22 @@ const FIRST_ALLOCATION: usize = 64 << 10;
 pub struct FrameReader {
     limit: usize,
     part: Part,
-    /// The number of bytes of `part` that have arrived. It is less than the length of the part's buffer.
+    /// The number of bytes of `part` that have arrived. It is less than `end`.
     filled: usize,
+    /// The length of the part's buffer.
+    end: usize,
     /// The rest of the current block.
     block: BytesMut,
     /// The error for a prefix above the limit. The bytes after it aren't frames, so the reader stays failed.
     refusal: Option<FrameError>,
 }
 
-/// The part of the stream that is arriving.
+/// The part of the stream that is arriving. A tag of its own is quicker to read than one within the `Vec`.
+#[repr(u8)]
 enum Part {
     Prefix([u8; PREFIX]),
-    /// A small frame, which takes the first `len` bytes of the block.
-    Shared {
-        len: usize,
-    },
+    /// A small frame, which takes the start of the block.
+    Shared,
     /// A long frame, whose buffer grows to `len` bytes.
     Own {
         len: usize,
@@ -94,6 +95,7 @@ impl FrameReader {
             limit: capped(limit),
             part: Part::Prefix([0; PREFIX]),
             filled: 0,
+            end: PREFIX,
             block: BytesMut::new(),
             refusal: None,
         }
@@ -104,7 +106,7 @@ impl FrameReader {
     pub fn space(&mut self) -> &mut [u8] {
         let space = match &mut self.part {
             Part::Prefix(prefix) => prefix.get_mut(self.filled..),
-            Part::Shared { len } => self.block.get_mut(self.filled..*len),
+            Part::Shared => self.block.get_mut(self.filled..self.end),
             Part::Own { buffer, .. } => buffer.get_mut(self.filled..),
         };
         space.unwrap_or_default()
@@ -129,29 +131,31 @@ impl FrameReader {
             let is_between_frames = matches!(self.part, Part::Prefix(_)) && self.filled == 0;
             return Err(if is_between_frames { FrameError::Closed } else { FrameError::Truncated });
         }
-        let space = self.space().len();
+        let space = self.end.wrapping_sub(self.filled);
         if count > space {
             return Err(FrameError::CountExceedsSpace { count, space });
         }
-        self.filled = self.filled.saturating_add(count);
         if count < space {
+            self.filled = self.filled.wrapping_add(count);
             return Ok(None);
         }
         let frame = match &mut self.part {
             &mut Part::Prefix(prefix) => return self.begin_frame(prefix),
-            Part::Shared { len } => self.block.split_to(*len).freeze(),
+            Part::Shared => self.block.split_to(self.end).freeze(),
             Part::Own { len, buffer } if buffer.len() == *len => Bytes::from(mem::take(buffer)),
             Part::Own { len, buffer } => {
                 grow(buffer, *len);
+                (self.filled, self.end) = (self.end, buffer.len());
                 return Ok(None);
             }
         };
         self.part = Part::Prefix([0; PREFIX]);
-        self.filled = 0;
+        (self.filled, self.end) = (0, PREFIX);
         Ok(Some(frame))
     }
 
     /// Makes room for the frame that a complete prefix announces. Returns the frame if it is empty.
+    #[inline]
     fn begin_frame(&mut self, prefix: [u8; PREFIX]) -> Result<Option<Bytes>, FrameError> {
         self.filled = 0;
         let len = usize::try_from(u32::from_be_bytes(prefix)).unwrap_or(usize::MAX);
@@ -167,10 +171,11 @@ impl FrameReader {
             if self.block.len() < len {
                 self.block = BytesMut::zeroed(BLOCK);
             }
-            self.part = Part::Shared { len };
+            (self.part, self.end) = (Part::Shared, len);
         } else {
             let mut buffer = Vec::new();
             grow(&mut buffer, len);
+            self.end = buffer.len();
             self.part = Part::Own { len, buffer };
         }
         Ok(None)

@@ -2,7 +2,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::{DEFAULT_FRAME_LIMIT, FrameError, PREFIX, capped};
 use crate::Message;
-use crate::wire::encode::{encode_message, encoded_len};
+use crate::wire::encode::Fitting;
 
 /// Appends length-prefixed frames to a buffer, for a [`FrameReader`](super::FrameReader) on the peer.
 ///
@@ -64,10 +64,12 @@ impl FrameWriter {
     /// # Errors
     ///
     /// Returns [`FrameError::TooLongToWrite`] if the frame is above the limit. The buffer is then unchanged.
+    #[inline]
     pub fn put_message(&self, message: &Message, buf: &mut BytesMut) -> Result<(), FrameError> {
-        buf.put_slice(&self.prefix(encoded_len(message))?);
-        encode_message(message, buf);
-        Ok(())
+        let limit = self.limit;
+        let message =
+            Fitting::new(message, limit).map_err(|len| FrameError::TooLongToWrite { len, limit })?;
+        self.put_with(buf, |buf| message.append(buf))
     }
 
     /// Appends a frame that holds whatever `encode` appends to the buffer, such as your own envelope.
@@ -78,7 +80,7 @@ impl FrameWriter {
     /// buffer. Returns [`FrameError::BufferShortened`] if `encode` leaves the buffer shorter than it was.
     pub fn put_with(&self, buf: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> Result<(), FrameError> {
         let start = buf.len();
-        buf.put_slice(&[0; PREFIX]);
+        buf.extend_from_slice(&[0; PREFIX]);
         encode(buf);
         let Some((slot, contents)) = buf.get_mut(start..).and_then(<[u8]>::split_first_chunk_mut) else {
             return Err(FrameError::BufferShortened);
@@ -95,6 +97,7 @@ impl FrameWriter {
         }
     }
 
+    #[inline]
     fn prefix(&self, len: usize) -> Result<[u8; PREFIX], FrameError> {
         match u32::try_from(len) {
             Ok(prefix) if len <= self.limit => Ok(prefix.to_be_bytes()),
