@@ -4,13 +4,14 @@
 mod counting;
 #[path = "../../raft-core/benches/harness/mod.rs"]
 mod harness;
+mod large;
 mod ours;
 
 use std::process::ExitCode;
 
-use harness::{baseline, codec};
+use harness::baseline;
 
 fn main() -> ExitCode {
-    let specs = harness::chosen(codec::all::<ours::OurCodec>(), |spec| spec.name);
+    let specs = harness::chosen(ours::all(), |spec| spec.name);
     baseline::settle("allocations", "allocations", "", &counting::count(specs))
 }

@@ -4,10 +4,11 @@
 
 #[path = "../../raft-core/benches/harness/mod.rs"]
 mod harness;
+mod large;
 mod ours;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    harness::valgrind::main(harness::codec::all::<ours::OurCodec>())
+    harness::valgrind::main(ours::all())
 }

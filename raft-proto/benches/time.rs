@@ -2,8 +2,9 @@
 
 #[path = "../../raft-core/benches/harness/mod.rs"]
 mod harness;
+mod large;
 mod ours;
 
 fn main() {
-    harness::clock::main(harness::codec::all::<ours::OurCodec>());
+    harness::clock::main(ours::all());
 }

@@ -3,9 +3,17 @@
 #![allow(clippy::unwrap_used, reason = "a benchmark should stop if it fails")]
 
 use bytes::{Bytes, BytesMut};
-use raft_proto::{AppendEntries, Body, Entry, Index, LogPosition, Message, NodeId, Term, wire};
+use raft_proto::{AppendEntries, Body, Entry, Index, LogPosition, Message, NodeId, Term, raftpb, wire};
 
-use crate::harness::codec::{Codec, ENTRIES};
+use crate::harness::Spec;
+use crate::harness::codec::{self, Codec, ENTRIES};
+use crate::large::{self, Encoding};
+
+/// Returns all workloads of the encoding.
+#[allow(dead_code, reason = "the comparison with other libraries has its own list")]
+pub(crate) fn all() -> Vec<Spec> {
+    codec::all::<OurCodec>().into_iter().chain(large::all::<OurCodec>()).collect()
+}
 
 /// The encoding of this crate.
 pub(crate) struct OurCodec {
@@ -58,5 +66,24 @@ impl Codec for OurCodec {
     fn decodes_itself(&mut self) -> bool {
         let bytes = self.encode();
         wire::decode_message(bytes).unwrap() == self.message
+    }
+}
+
+impl Encoding for OurCodec {
+    type Message = Message;
+    type Buffer = BytesMut;
+
+    fn encode_again<'a>(message: &Message, buffer: &'a mut BytesMut) -> &'a [u8] {
+        buffer.clear();
+        wire::encode_message(message, buffer);
+        buffer
+    }
+
+    fn decode(bytes: &Bytes) -> Message {
+        wire::decode_message(bytes.clone()).unwrap()
+    }
+
+    fn decode_generated(bytes: &Bytes) -> Message {
+        <raftpb::Message as prost::Message>::decode(bytes.clone()).unwrap().try_into().unwrap()
     }
 }

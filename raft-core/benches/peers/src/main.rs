@@ -5,6 +5,8 @@ mod allocator;
 mod encoded;
 #[path = "../../harness/mod.rs"]
 mod harness;
+#[path = "../../../../raft-proto/benches/large/mod.rs"]
+mod large;
 #[cfg(not(feature = "layer"))]
 #[path = "../../ours/mod.rs"]
 mod ours;
@@ -27,9 +29,12 @@ mod layered {
 use raft;
 
 use allocator::{Allocations, freed_by};
+use encoded::Wire;
 use harness::clock::{CpuTime, median};
+use harness::codec::Codec;
 use harness::weight::{self, Weight};
 use harness::{Scale, Spec, Unmeasured, chosen, codec, valgrind};
+use large::Encoding;
 #[cfg(feature = "layer")]
 use layered::theirs::{TheirCodec as OurCodec, Theirs as Ours, Theirs as OursShared};
 use theirs::{TheirCodec, Theirs};
@@ -44,14 +49,17 @@ const ROUNDS: usize = 14;
 const THEIRS: &str = "theirs:";
 
 fn ours() -> Vec<Spec> {
-    encoded::all::<Ours>().into_iter().chain(harness::all::<Ours>()).chain(codec::all::<OurCodec>()).collect()
+    workloads::<Ours, OurCodec>()
 }
 
 fn theirs() -> Vec<Spec> {
-    encoded::all::<Theirs>()
+    workloads::<Theirs, TheirCodec>()
+}
+
+fn workloads<N: Wire + 'static, C: Codec + Encoding + 'static>() -> Vec<Spec> {
+    [encoded::all::<N>(), harness::all::<N>(), codec::all::<C>(), large::all::<C>()]
         .into_iter()
-        .chain(harness::all::<Theirs>())
-        .chain(codec::all::<TheirCodec>())
+        .flatten()
         .collect()
 }
 

@@ -1,15 +1,17 @@
 //! Runs the workloads on the `raft` crate, or on another one with its interface.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
+use raft_proto::wire::FrameWriter;
 
 use super::raft;
 use crate::encoded::Wire;
 use crate::harness::codec::{Codec, ENTRIES};
 use crate::harness::weight::{Parts, Weighed};
 use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
+use crate::large::Encoding;
 
 /// The crate's in-memory log. It copies all requested entries before it applies the limit, which makes
 /// catching up quadratic. Workloads that measure catching up therefore read it one page at a time.
@@ -198,6 +200,10 @@ impl Wire for Theirs {
         encoding::encode(message).into()
     }
 
+    fn put_frame(message: &Message, stream: &mut BytesMut) {
+        FrameWriter::default().put_with(stream, |stream| encoding::append(message, stream)).unwrap();
+    }
+
     fn decode(bytes: Bytes) -> Message {
         encoding::decode_shared(&bytes)
     }
@@ -221,8 +227,8 @@ pub struct TheirCodec {
 
 #[cfg(feature = "protobuf")]
 mod encoding {
-    use bytes::Bytes;
-    use protobuf::Message as _;
+    use bytes::{Bytes, BytesMut};
+    use protobuf::{CodedOutputStream, Message as _};
 
     use super::Message;
 
@@ -232,6 +238,13 @@ mod encoding {
 
     pub fn encode_again(message: &Message, buffer: &mut Vec<u8>) {
         message.write_to_vec(buffer).unwrap();
+    }
+
+    /// Writes in place, because the crate's stream for an `io::Write` allocates a buffer.
+    pub fn append(message: &Message, buffer: &mut BytesMut) {
+        let start = buffer.len();
+        buffer.resize(start + message.compute_size() as usize, 0);
+        message.write_to_with_cached_sizes(&mut CodedOutputStream::bytes(&mut buffer[start..])).unwrap();
     }
 
     pub fn decode(bytes: &[u8]) -> Message {
@@ -245,8 +258,8 @@ mod encoding {
 
 #[cfg(not(feature = "protobuf"))]
 mod encoding {
-    use bytes::Bytes;
-    use prost::Message as _;
+    use bytes::{Bytes, BytesMut};
+    use their_prost::Message as _;
 
     use super::Message;
 
@@ -255,6 +268,10 @@ mod encoding {
     }
 
     pub fn encode_again(message: &Message, buffer: &mut Vec<u8>) {
+        message.encode(buffer).unwrap();
+    }
+
+    pub fn append(message: &Message, buffer: &mut BytesMut) {
         message.encode(buffer).unwrap();
     }
 
@@ -308,5 +325,25 @@ impl Codec for TheirCodec {
     fn decodes_itself(&mut self) -> bool {
         let bytes = self.encode();
         encoding::decode(&bytes) == self.message && encoding::decode_shared(&bytes) == self.message
+    }
+}
+
+impl Encoding for TheirCodec {
+    type Message = Message;
+    type Buffer = Vec<u8>;
+
+    fn encode_again<'a>(message: &Message, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        buffer.clear();
+        encoding::encode_again(message, buffer);
+        buffer
+    }
+
+    fn decode(bytes: &Bytes) -> Message {
+        encoding::decode_shared(&bytes.clone())
+    }
+
+    /// The crate works with the generated types.
+    fn decode_generated(bytes: &Bytes) -> Message {
+        <TheirCodec as Encoding>::decode(bytes)
     }
 }
