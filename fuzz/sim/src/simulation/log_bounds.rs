@@ -2,8 +2,8 @@
 
 use raft_core::{Index, PeerStatus, RoleKind, Storage, Term};
 
-use super::world::World;
-use crate::coverage::InputMark;
+use crate::cluster::Node;
+use crate::coverage::{Coverage, InputMark};
 use crate::invariant::Invariant;
 use crate::parts::Parts;
 use crate::store::Store;
@@ -40,24 +40,21 @@ impl Activity {
     pub(super) fn note_snapshot(&mut self, peer: usize) {
         self.snapshots[peer] = (self.snapshots[peer] + 1).min(6);
     }
-}
 
-impl<P: Parts> World<P> {
     /// Counts a tick, and checks that only an active peer which lacks entries or waits for a snapshot holds
     /// back `compaction_index`.
-    pub(super) fn check_compaction(&mut self, at: usize) -> Check {
-        let (node, activity) = (&self.nodes[at], &mut self.activity[at]);
+    pub(super) fn check_compaction<P: Parts>(&mut self, node: &Node<P>, coverage: &mut Coverage) -> Check {
         // A user's storage may have to fetch, and then there is no compaction index.
         let Some(raw) = node.raw.as_ref().filter(|_| P::Storage::NONE) else { return Ok(()) };
         let state = Some((raw.term(), raw.role()));
-        if activity.state != state {
-            *activity = Activity { state, snapshots: activity.snapshots, ..Activity::default() };
+        if self.state != state {
+            *self = Activity { state, snapshots: self.snapshots, ..Activity::default() };
         }
-        activity.ticks += 1;
-        if activity.asked.0 != node.disk.snapshots_asked() {
-            activity.asked = (node.disk.snapshots_asked(), activity.ticks);
+        self.ticks += 1;
+        if self.asked.0 != node.disk.snapshots_asked() {
+            self.asked = (node.disk.snapshots_asked(), self.ticks);
         }
-        if !activity.ticks.is_multiple_of(CHECK_INTERVAL) {
+        if !self.ticks.is_multiple_of(CHECK_INTERVAL) {
             return Ok(());
         }
         let (inspect, failing) = (raw.inspect(), node.disk.set_failing(0));
@@ -67,15 +64,15 @@ impl<P: Parts> World<P> {
         node.disk.set_failing(failing);
         let is_active = |peer: &PeerStatus| {
             let (at, config) = (peer.id.get() as usize - 1, inspect.config());
-            let restore = config.snapshot_retry_ticks << activity.snapshots[at];
-            activity.ticks - activity.active_at[at] <= config.election_ticks + restore
+            let restore = config.snapshot_retry_ticks << self.snapshots[at];
+            self.ticks - self.active_at[at] <= config.election_ticks + restore
         };
         let mut behind = inspect.progress();
         behind.retain(|peer| peer.id != node.id && peer.match_index < limit);
-        self.coverage.hit_input(!behind.iter().all(is_active), InputMark::UnresponsivePeer);
-        let awaits_snapshot = activity.ticks - activity.asked.1 <= 3 * inspect.config().election_ticks;
+        coverage.hit_input(!behind.iter().all(is_active), InputMark::UnresponsivePeer);
+        let awaits_snapshot = self.ticks - self.asked.1 <= 3 * inspect.config().election_ticks;
         let is_slow = node.disk.slow_snapshots(|slow| slow.in_progress.is_some()) == Some(true);
-        self.coverage.hit_input(is_slow, InputMark::SlowSnapshot);
+        coverage.hit_input(is_slow, InputMark::SlowSnapshot);
         if index >= limit
             || awaits_snapshot
             || behind.iter().any(|peer| is_active(peer) && peer.match_index <= index)
@@ -90,16 +87,16 @@ impl<P: Parts> World<P> {
             ),
         )
     }
+}
 
-    /// Checks the reads of a `step` on a node that didn't lead before it.
-    pub(super) fn check_rereads(&self, at: usize) -> Check {
-        let (id, count) = (self.nodes[at].id, self.nodes[at].disk.counted_reads());
-        if count <= MAX_REREAD {
-            return Ok(());
-        }
-        broken(
-            Invariant::MessageBound,
-            format!("node {id} reads {count} applied entries for one message (limit {MAX_REREAD})"),
-        )
+/// Checks the reads of a `step` on a node that didn't lead before it.
+pub(super) fn check_rereads<P: Parts>(node: &Node<P>) -> Check {
+    let (id, count) = (node.id, node.disk.counted_reads());
+    if count <= MAX_REREAD {
+        return Ok(());
     }
+    broken(
+        Invariant::MessageBound,
+        format!("node {id} reads {count} applied entries for one message (limit {MAX_REREAD})"),
+    )
 }

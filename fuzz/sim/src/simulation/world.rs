@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft_core::{Body, Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
 
 use super::action::{Action, Limits, MessageId, Sent};
-use super::log_bounds::Activity;
+use super::log_bounds::{Activity, check_rereads};
 use super::observe::{Moment, Observer};
 use super::report::Report;
 use super::trail::Trail;
@@ -242,7 +242,7 @@ impl<P: Parts> World<P> {
         let Some(raw) = &mut node.raw else { return Ok(()) };
         raw.tick();
         node.make_wanted_snapshot()?;
-        self.check_compaction(at)?;
+        self.activity[at].check_compaction(node, &mut self.coverage)?;
         let (oracle, cx) = self.look(at);
         oracle.on_tick(&cx);
         self.drain_unless_busy(at, Cause::Tick)
@@ -267,7 +267,7 @@ impl<P: Parts> World<P> {
         let leads = raw.role() == RoleKind::Leader;
         raw.storage().count_reads_up_to(if leads { Index::ZERO } else { raw.applied_index() });
         let result = raw.step(message);
-        self.check_rereads(at)?;
+        check_rereads(&self.nodes[at])?;
         let (oracle, cx) = self.look(at);
         oracle.after_step(&cx, &summary, &result)?;
         match result {
