@@ -286,10 +286,13 @@ impl DataDir {
         self.check_exists().map_err(io::Error::other)?;
         let temporary = format!("{name}{TEMPORARY}");
         let mut file = self.volume.create(&temporary)?;
+        // Without this sync, a power failure after the rename could leave an incomplete file under the name.
         let written = file.write_all(content).and_then(|()| file.sync_all());
         // A part of the file would use up the remaining space.
         written.inspect_err(|_| drop(self.volume.remove(&temporary)))?;
         self.volume.rename(&temporary, name)?;
+        // Without this sync, a power failure could undo the rename, and so lose the file together with the
+        // acknowledged records that were added to it since.
         self.sync()?;
         Ok(file)
     }

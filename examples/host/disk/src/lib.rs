@@ -299,7 +299,8 @@ impl Disk {
 
     /// Checks the content of the log files, and creates the handles.
     fn resume(data_dir: Arc<DataDir>, recovered: Recovered, options: &Options) -> Result<Disk, DiskError> {
-        // The process may have ended before it could do this.
+        // If the last process was killed between a rename and its sync, then without this sync a power
+        // failure could undo that rename after this start has relied on the file.
         data_dir.sync().map_err(|error| data_dir.unwritten("", error))?;
         let last_write = check_last_write(&data_dir, recovered.number)?;
         let snapshots = SnapshotStore::new(Arc::clone(&data_dir));
@@ -363,6 +364,8 @@ fn check_last_write(data_dir: &DataDir, found: u64) -> Result<LastWrite, DiskErr
         return Err(data_dir.corrupt(Corruption::AcknowledgedWriteLost { acknowledged, found }));
     }
     // From now on this write counts as acknowledged, even if it wasn't before.
+    // Without the sync, a power failure could bring back an older number, and damage to this write would then
+    // look like an interrupted write.
     let noted = last_write.set(found).and_then(|()| last_write.sync());
     noted.map_err(|error| data_dir.unwritten(ACKNOWLEDGED, error))?;
     Ok(last_write)

@@ -11,6 +11,7 @@ use crate::platform;
 pub fn create(dir: &Path) -> io::Result<()> {
     let parents = parents_of_missing(dir, Path::exists);
     platform::create_directories(dir)?;
+    // Without these syncs, a power failure could lose a new directory with all files that were synced in it.
     parents.iter().try_for_each(|parent| sync(parent))
 }
 

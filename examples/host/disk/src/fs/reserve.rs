@@ -35,7 +35,7 @@ fn allocate(file: &File, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     write_random(file, bytes)?;
-    // Some file systems look for space only now.
+    // Crash safety doesn't need this sync, but some file systems look for space only now.
     super::system::sync_all(file)
 }
 

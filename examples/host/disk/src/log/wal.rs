@@ -289,6 +289,8 @@ impl Wal {
         let mut records = vec![0; usize::try_from(self.end).unwrap_or(usize::MAX)];
         let name = &segment.name;
         // A failed commit may have taken all the space that was left.
+        // Crash safety doesn't need the sync in `truncate` here, because the copy or `begin_file` drops the
+        // same bytes durably before the next record is written.
         let read = |file: Box<dyn LogFile>| file.read(0, &mut records).and_then(|()| file.truncate(self.end));
         if self.is_file_full() || self.files.open(name).and_then(read).is_err() {
             return Ok(false);
@@ -307,6 +309,8 @@ impl Wal {
         if let Some(old) = self.segments.back().filter(|_| self.last.is_none()) {
             self.data_dir.check_exists()?;
             // A failed commit may have left a record with this number, and no two files may have it.
+            // Without the sync in `truncate`, a power failure after the new file is created could bring that
+            // record back, and the next start would discard the entries of the older files.
             match self.files.open(&old.name).and_then(|file| file.truncate(self.end)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 truncated => truncated.map_err(|error| self.data_dir.unwritten(&old.name, error))?,
@@ -338,6 +342,7 @@ impl Wal {
         let (first, zeros) = bytes.split_at(bytes.len().min((at_once - self.end) as usize));
         let pages = (at_once..).step_by(PAGE as usize).zip(zeros.chunks(PAGE as usize));
         let mut pieces = std::iter::once((self.end, first)).chain(pages);
+        // Without the flush, a power failure could lose entries or a vote that the node has acknowledged.
         let written = pieces.try_for_each(|(at, piece)| file.write(at, piece)).and_then(|()| file.flush());
         written.map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
         let places = located(segment, self.end, places);

@@ -135,6 +135,7 @@ impl Marks {
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {
         let path = self.0.dir().join(name);
+        // Without the sync, a power failure could bring the mark back, and the next start would obey it.
         let removed = self.0.remove(name).and_then(|()| self.0.sync());
         removed.map_err(|source| DiskError::Io { doing: "removing", path, source })
     }
@@ -178,8 +179,12 @@ impl Marks {
         let (temporary, path) = (format!("{name}{TEMPORARY}"), self.0.dir().join(name));
         let written = self.0.create(&temporary).and_then(|mut file| {
             file.write_all(content)?;
+            // Without this sync, a power failure after the rename could replace the file with an incomplete
+            // one, and an incomplete manifest counts as empty.
             file.sync_all()?;
             self.0.rename(&temporary, name)?;
+            // Without this sync, a power failure could lose the mark or the new manifest after the caller has
+            // acted on it.
             self.0.sync()
         });
         written.map_err(|source| DiskError::Io { doing: "writing", path, source })
@@ -238,8 +243,11 @@ impl Unusable {
                 .filter(|name| is_data(name))
                 .try_for_each(|name| dir.remove(name))
                 .map_err(failed)?;
+            // Without this sync, a power failure after the repair could bring back some of the removed files.
             return dir.sync().map(|()| dir.dir().to_path_buf()).map_err(failed);
         }
+        // Without the sync in `create`, a power failure during the moves could lose this directory, by which
+        // a start recognises an unfinished repair.
         directory::create(&unfinished).map_err(failed)?;
         for name in dir.names().map_err(failed)?.iter().filter(|name| is_data(name)) {
             platform::rename(dir.path(name), unfinished.join(name)).map_err(failed)?;
@@ -248,8 +256,12 @@ impl Unusable {
             let failed = |source| DiskError::Io { doing: "setting aside", path: path.clone(), source };
             move_machine(path, &unfinished.join("machine")).map_err(failed)?;
         }
+        // Without these syncs, a power failure could keep the rename below, which ends the repair, but lose a
+        // moved file or leave it in the data directory.
         directory::sync(&unfinished).and_then(|()| dir.sync()).map_err(failed)?;
         let finished = unused(dir.dir(), "");
+        // Without this sync, a power failure could undo the rename, and the next start would take the
+        // finished repair for an interrupted one.
         platform::rename(&unfinished, &finished).and_then(|()| dir.sync()).map_err(failed)?;
         Ok(finished)
     }
@@ -293,6 +305,8 @@ fn move_machine(path: &Path, to: &Path) -> io::Result<()> {
     if to.join(name).exists() || platform::rename(&path, to.join(name)).is_err() {
         platform::rename(&path, unused(parent, &format!("{}.", name.display())))?;
     }
+    // Without these syncs, a power failure after the repair could lose the machine's old files, or put them
+    // back in use with the new, empty log.
     directory::sync(to).and_then(|()| directory::sync(parent))
 }
 

@@ -54,11 +54,14 @@ impl Unfinished {
             return Ok(());
         }
         self.unflushed = 0;
+        // Crash safety doesn't need this sync, because a start removes unfinished files.
         self.file.sync_data()
     }
 
     /// Flushes the file, then renames it durably.
     pub(super) fn finish(mut self, descriptor: &SnapshotDescriptor) -> io::Result<()> {
+        // Without this sync, a power failure could leave the file incomplete after the log has recorded the
+        // snapshot and dropped the entries that it covers.
         self.file.sync_all()?;
         self.data_dir.volume.rename(&self.name, &descriptor.name(self.group))?;
         self.finished = true;
@@ -69,6 +72,8 @@ impl Unfinished {
             files.push(*descriptor);
         }
         drop(complete);
+        // Without this sync, a power failure could undo the rename after the log has recorded the snapshot,
+        // and the next start would not find the file.
         self.data_dir.sync()
     }
 }
