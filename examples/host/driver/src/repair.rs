@@ -28,10 +28,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
+use raft_disk::internal::{Manifest, Membership};
+use raft_disk::{GroupId, GroupList, Uid};
 use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
-
-use crate::disk::internal::{Manifest, Membership};
-use crate::disk::{GroupId, GroupList, Uid};
 
 /// The number of repairs whose files a node keeps. It makes no further repair until an operator removes some.
 pub(crate) const MAX_SET_ASIDE: usize = 3;

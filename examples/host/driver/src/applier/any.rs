@@ -6,11 +6,11 @@ use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use raft_disk::{AddressBook, GroupId, LogReader, SnapshotStore, Uid};
 use raft_proto::{Index, SnapshotMetadata};
 use slog::Logger;
 
 use super::{Applier, CheckOwn, Mailbox, OpenError, Shared};
-use crate::disk::{AddressBook, GroupId, LogReader, SnapshotStore, Uid};
 use crate::machine::{Machine, Profile};
 
 /// The calls of an [`Applier`] that a node needs. Each waits for the task in progress.

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 
+use raft_disk::internal::Layout;
+use raft_disk::{AddressBook, GroupId, Uid};
 use raft_proto::{Index, LogPosition, SnapshotMetadata};
 use slog::{Discard, Logger, info, o};
 
 use super::{Applier, OpenError, SnapshotJob, StoredSnapshot, position};
-use crate::disk::internal::Layout;
-use crate::disk::{AddressBook, GroupId, Uid};
 use crate::machine::{Bookmark, Machine};
 
 /// The number of bytes between two log lines of an installation.

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_disk::AddressBook;
 use raft_proto::{Index, LogPosition, SnapshotMetadata};
 
 use super::digest::DigestJob;
 use super::stored::StoredSnapshot;
-use crate::disk::AddressBook;
 use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
 use crate::naive;

@@ -1,8 +1,8 @@
 //! Decides at a start whether the files of a state machine on disk fit the node's log.
 
+use raft_disk::{GroupId, Uid};
 use raft_proto::{Index, LogPosition, Term};
 
-use crate::disk::{GroupId, Uid};
 use crate::machine::Bookmark;
 
 const REMEDY: &str = "If you have the right files, put them back. Otherwise keep the data directory and the \

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::ReadError;
+use raft_disk::internal::FIRST_VERSION;
+use raft_disk::{AddressBook, Uid};
 
 use super::failure::{Failure, guard_check};
 use super::speed::Speed;
-use crate::disk::internal::FIRST_VERSION;
-use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
 use crate::machine::{Envelope, Machine, Profile};
 use crate::request::write::WriteError;

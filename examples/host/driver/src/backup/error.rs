@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use crate::disk::{DiskError, GroupId, MergeError};
+use raft_disk::{DiskError, GroupId, MergeError};
 
 /// The reason why a backup or a new cluster wasn't created.
 #[derive(Debug)]

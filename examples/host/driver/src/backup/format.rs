@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufWriter, Read, Write};
 
+use raft_disk::{AddressBook, GroupId, Uid};
 use raft_proto::{Index, Term};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -19,7 +20,6 @@ use xxhash_rust::xxh3::Xxh3;
 use super::error::BackupError;
 use super::progress::{ByteCounter, Metered, Progress};
 use crate::applier::SnapshotJob;
-use crate::disk::{AddressBook, GroupId, Uid};
 
 const MAGIC: &[u8; 8] = b"RAFTBAK1";
 /// The maximum length of a frame with state.

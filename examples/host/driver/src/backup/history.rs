@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use raft_core::Configuration;
+use raft_disk::internal::{Layout, change_of};
+use raft_disk::{AddressBook, GroupId, Merged, Remains};
 use raft_proto::{ConfState, Index, LogPosition, NodeId, Payload};
 
 use super::error::BackupError;
 use super::progress::ByteCounter;
 use super::staging::Staging;
 use crate::applier::{Applier, StoredSnapshot};
-use crate::disk::internal::{Layout, change_of};
-use crate::disk::{AddressBook, GroupId, Merged, Remains};
 use crate::fatal::admit_version;
 use crate::machine::Machine;
 

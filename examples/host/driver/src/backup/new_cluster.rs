@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use raft_disk::{AddressBook, GroupId, Identity};
 use raft_proto::{Index, LogPosition, NodeId, Term};
 
 use super::error::BackupError;
@@ -13,7 +14,6 @@ use super::progress::{ByteCounter, Progress};
 use super::recovery::Recovery;
 use super::staging::Staging;
 use crate::applier::Applier;
-use crate::disk::{AddressBook, GroupId, Identity};
 use crate::machine::{Machine, StateMachine};
 
 /// Creates the data directory with which one node begins a new cluster from existing data.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use crate::disk::GroupId;
+use raft_disk::GroupId;
 
 /// The number of bytes between two reports.
 const REPORT_BYTES: u64 = 16 << 20;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fmt, io, iter};
 
+use raft_disk::{GroupId, Identity, Merged, Remains};
 use raft_proto::Index;
 
 use super::error::BackupError;
 use super::history::{History, NOTHING_LEFT};
 use super::progress::{ByteCounter, Progress};
 use super::staging::Staging;
-use crate::disk::{GroupId, Identity, Merged, Remains};
 use crate::machine::Machine;
 
 /// The merged data of stopped nodes, for [`NewCluster::recover`](super::NewCluster::recover).

@@ -8,13 +8,13 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use raft_disk::internal::{Manifest, Marks, directory, platform};
+use raft_disk::{AddressBook, Disk, DiskError, GroupId, Identity, Options, WriteBatch};
 use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
 
 use super::error::BackupError;
 use super::progress::{ByteCounter, Metered};
 use crate::applier::SnapshotJob;
-use crate::disk::internal::{Manifest, Marks, directory, platform};
-use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Options, WriteBatch};
 
 /// A directory that is deleted when this is dropped.
 struct Temporary(PathBuf);

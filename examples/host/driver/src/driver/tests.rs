@@ -16,6 +16,7 @@ use raft_proto::{Body, ConfChangeV2, Index, Message, Term};
 use super::*;
 use crate::disk::{AddressBook, Uid};
 use crate::fixtures::id;
+use crate::request::admin::{Change, Transfer};
 use crate::simulation::scripted::{Cluster, Plan, Program, SECOND, Sum};
 
 const CURRENT: Program = Program { detects_divergence: false, policy: None, commits_on_followers: false };

@@ -11,10 +11,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft_disk::Uid;
 use raft_proto::NodeId;
 
 use super::identity::Identity;
-use crate::disk::Uid;
 
 /// The recent claims on a node that has bootstrapped its cluster.
 #[derive(Debug)]

@@ -10,10 +10,10 @@
 
 use std::time::Duration;
 
+use raft_disk::Uid;
 use raft_proto::NodeId;
 
 use super::identity::Identity;
-use crate::disk::Uid;
 
 /// The maximum number of refused processes that are remembered.
 const MAX_REFUSED: usize = 16;

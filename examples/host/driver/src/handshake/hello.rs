@@ -174,10 +174,10 @@ impl Welcome {
 
 #[cfg(test)]
 mod tests {
+    use raft_disk::{AddressBook, Uid};
     use raft_proto::ConfState;
 
     use super::*;
-    use crate::{AddressBook, Uid};
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use raft_disk::Uid;
+use raft_disk::internal::Stamp;
 use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::disk::Uid;
-use crate::disk::internal::Stamp;
 
 /// The identity that a node sends in the handshake.
 ///

@@ -15,11 +15,11 @@
 
 use std::collections::BTreeSet;
 
+use raft_disk::internal::Witness;
+use raft_disk::{AddressBook, Uid};
 use raft_proto::{ConfState, NodeId};
 
 use super::identity::Identity;
-use crate::disk::internal::Witness;
-use crate::disk::{AddressBook, Uid};
 
 /// The facts about the cluster, as far as this node knows.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,8 @@
 //! The records that a state machine on disk stores for its node.
 
 use bytes::{Buf, BufMut};
+use raft_disk::{GroupId, Uid};
 use raft_proto::LogPosition;
-
-use crate::disk::{GroupId, Uid};
 
 /// A value that a [`DurableMachine`](crate::DurableMachine) stores for its node, in the same transaction as
 /// a batch of commands. It replaces an earlier record with the same key.

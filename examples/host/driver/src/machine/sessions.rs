@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, BufMut};
+use raft_disk::internal::Layout;
 use raft_proto::Index;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
-use crate::disk::internal::Layout;
 
 /// The default number of clients. The one whose last write is oldest gives way to the next.
 pub(crate) const CLIENTS: usize = 65_536;

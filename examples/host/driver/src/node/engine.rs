@@ -17,6 +17,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_disk::GroupId;
+
 use self::polling::Jobs;
 use self::polling::network::Network;
 use super::calls::Calls;
@@ -30,7 +32,6 @@ use super::state::notices::Notices;
 use super::state::problems::Problems;
 use super::state::replies::Replies;
 use super::state::ticks::Ticks;
-use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known, Successor};
 use crate::machine::Profile;

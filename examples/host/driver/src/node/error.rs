@@ -4,9 +4,10 @@ use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;
 use std::{fmt, io};
 
+use raft_disk::snapshot::SnapshotError;
+use raft_disk::{DiskError, GroupId};
+
 use crate::applier::{OpenError, describe_panic};
-use crate::disk::snapshot::SnapshotError;
-use crate::disk::{DiskError, GroupId};
 
 /// The reason why a node can't start.
 #[non_exhaustive]

@@ -4,12 +4,21 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use raft_disk::GroupId;
 use raft_proto::NodeId;
+use raft_status::Status;
 
 use super::engine::Engine;
-use super::{Action, Backlog, Datagram, Done, MachineSource, NodeSettings, Request, StartError};
-use crate::disk::GroupId;
-use crate::driver::{Shared, Status, View};
+use super::engine::polling::Action;
+use super::engine::polling::network::datagram::Datagram;
+use super::engine::status::Backlog;
+use super::error::StartError;
+use super::job::Done;
+use super::request::Request;
+use super::settings::NodeSettings;
+use super::source::MachineSource;
+use crate::applier::Shared;
+use crate::driver::View;
 use crate::fatal::Fatal;
 use crate::health::NodeHealth;
 use crate::machine::Machine;

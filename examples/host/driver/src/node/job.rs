@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use raft_disk::internal::{SetAside, Space, Verifier};
+use raft_disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
+use raft_disk::{DiskError, GroupId, SnapshotStore, Uid};
 use raft_proto::{NodeId, Snapshot};
 
 use super::error::{caught, lacks_space};
 use super::files::log_queue::LogWritten;
 use crate::applier::{DigestJob, SnapshotJob};
-use crate::disk::internal::{SetAside, Space, Verifier};
-use crate::disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
-use crate::disk::{DiskError, GroupId, SnapshotStore, Uid};
 use crate::fatal::Fatal;
 
 /// Work that can block, because it uses the disk or your state machine. [Run](Job::run) each job once, on any

@@ -7,20 +7,20 @@ pub(crate) mod stages;
 
 use std::collections::BTreeSet;
 
+use bootstrap::why_not_begun;
 use raft_core::{RawNode, RoleKind, Standing, Storage, WhyNotCommitted};
+use raft_disk::GroupId;
+use raft_disk::internal::members;
 use raft_proto::{Index, NodeId};
 use raft_status::role_name;
+use stages::Stages;
 
 use super::disk_state::DiskState;
 use super::peers::Peers;
 use super::raft_ext::RaftExt;
 use super::roster::Roster;
-use crate::disk::GroupId;
-use crate::disk::internal::members;
 use crate::health::{GroupView, NodeHealth, PeerView, Problem, ProblemKind, found_by_leader};
 use crate::protocol::report::Report;
-use bootstrap::why_not_begun;
-use stages::Stages;
 
 /// The way out after the loss of a majority.
 const RECOVER: &str = "keep all data directories, and recover a new cluster from those that have data";

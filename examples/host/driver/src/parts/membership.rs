@@ -4,24 +4,23 @@ pub(crate) mod barrier;
 pub(crate) mod checks;
 pub(crate) mod steps;
 
+use futures_channel::oneshot;
 use raft_core::{
     ConfChangeError, ConfChangeProposal, ConfChangeRefusal, Pending, ProposeError, RawNode, Storage,
 };
+use raft_disk::{AddressBook, GroupId, Uid};
 use raft_proto::{
     ConfChangeKind, ConfChangeSingle, ConfChangeV2, ConfState, Index, LogPosition, NodeId, Term,
 };
 use raft_status::Members;
+use steps::{SetMember, Unfinished};
 
 use super::peers::Peers;
 use super::raft_ext::RaftExt;
 use super::roster::Roster;
-use crate::disk::{AddressBook, GroupId, Uid};
-use crate::oneshot;
+use crate::parts::part::{Moment, Part};
 use crate::request::admin::{AdminError, Change, Changed};
 use crate::request::read::Read;
-use steps::{SetMember, Unfinished};
-
-use crate::parts::part::{Moment, Part};
 
 const UNCONFIRMED: &str = "the leader changed before the voters confirmed the change; keep all nodes running \
     until the next leader lists the new members";

@@ -1,9 +1,9 @@
 //! The members of a group, as of the last applied membership change.
 
+use raft_disk::AddressBook;
+use raft_disk::internal::{Layout, Timeline, members};
 use raft_proto::{ConfState, Index, LogPosition, NodeId};
 
-use crate::disk::AddressBook;
-use crate::disk::internal::{Layout, Timeline, members};
 use crate::parts::part::{Moment, Part};
 use crate::protocol::report::VotersHash;
 

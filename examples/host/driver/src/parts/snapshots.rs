@@ -11,9 +11,9 @@ pub(crate) mod late;
 pub(crate) mod offers;
 
 use raft_core::{RawNode, Storage};
+use raft_disk::snapshot::SnapshotDescriptor;
 use raft_proto::{Index, Snapshot};
 
-use crate::disk::snapshot::SnapshotDescriptor;
 use crate::parts::part::{Moment, Part};
 
 /// Make a snapshot after this many bytes of applied entries, even if `every` isn't reached. This keeps large

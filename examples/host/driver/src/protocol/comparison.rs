@@ -1,8 +1,7 @@
 //! The messages by which nodes compare their logs and their states.
 
+use raft_disk::internal::Timeline;
 use serde::{Deserialize, Serialize};
-
-use crate::disk::internal::Timeline;
 
 /// A step in the comparison of two nodes' data: see
 /// [`Driver::detect_divergence`](crate::driver::Driver::detect_divergence).

@@ -4,9 +4,9 @@
 use std::any::Any;
 
 use bytes::Bytes;
+use futures_channel::oneshot::{self, Canceled, Receiver, Sender};
 
 use super::write::{Applied, Write, WriteError};
-use crate::oneshot::{self, Canceled, Receiver, Sender};
 
 pub(crate) type WriteResult<T> = Result<Applied<T>, WriteError>;
 

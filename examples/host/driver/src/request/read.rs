@@ -1,8 +1,7 @@
 //! A request to read the state machine.
 
+use futures_channel::oneshot;
 use raft_core::{ReadError, ReadMode};
-
-use crate::oneshot;
 
 /// A read to confirm.
 #[derive(Debug)]

@@ -3,10 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+use futures_channel::oneshot;
 use raft_core::ProposeError;
 use raft_proto::{Index, Term};
-
-use crate::oneshot;
 
 /// The maximum size of a command, in bytes. Larger ones don't fit into a message to the other nodes.
 pub const MAX_COMMAND: usize = 32 << 20;

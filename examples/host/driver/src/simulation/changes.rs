@@ -1,10 +1,10 @@
 //! Checks that a request whose error promises no effect never changes the members of any group.
 
+use futures_channel::oneshot::Receiver;
 use raft_proto::{ConfChangeKind, ConfChangeSingle, Index, NodeId};
 
 use super::outcome::Check;
-use crate::driver::{AdminError, Changed};
-use crate::oneshot::Receiver;
+use crate::request::admin::{AdminError, Changed};
 use crate::request::admin_retries::PARTIAL;
 
 /// A request to change the members.
@@ -63,9 +63,10 @@ pub(super) fn check(requests: &[Asked], group: usize, committed: &[(Index, ConfC
 
 #[cfg(test)]
 mod tests {
+    use futures_channel::oneshot;
+
     use super::*;
     use crate::fixtures::id;
-    use crate::oneshot;
 
     fn refused_addition(error: AdminError) -> Asked {
         Asked {

@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use bytes::Bytes;
+use futures_channel::oneshot::{self, Canceled, Receiver, Sender};
 use raft_core::ReadError;
 use raft_proto::{Index, LogPosition};
 
@@ -13,7 +14,6 @@ use super::reference::Reference;
 use super::remembered::Effect;
 use super::subject::{AnyWriteResult, Output};
 use crate::machine::Envelope;
-use crate::oneshot::{self, Canceled, Receiver, Sender};
 use crate::request::write::{Applied, Write, WriteError};
 
 /// Returns a command without its stamp, which has a setting of the node that has sent it.

@@ -26,9 +26,9 @@ use super::replica::Replica;
 use super::settings::{QUICK, Settings};
 use super::subject::Subject;
 use super::trail::Trail;
-use crate::driver::Write;
 use crate::machine::{self, Untyped};
 use crate::node::{Action, Input, Job, Request, WritePolicy};
+use crate::request::write::Write;
 
 /// Something that happens on a node later.
 enum Timer {

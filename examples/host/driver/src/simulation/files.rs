@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use fastrand::Rng;
+use raft_disk::Disk;
+use raft_disk::internal::{Marks, platform, simulated};
 use raft_sim::random::AnyIndex;
-
-use crate::disk::Disk;
-use crate::disk::internal::{Marks, platform, simulated};
 
 /// The data directory and the machines' directories of a node. They outlive its crashes.
 pub(super) struct Files(pub(super) PathBuf);

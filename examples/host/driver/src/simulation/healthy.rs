@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use raft_proto::NodeId;
 use raft_sim::network::NetworkConditions;
 
@@ -11,9 +12,10 @@ use super::overload;
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{TICK, address};
-use crate::driver::{AdminError, Member, WriteError};
 use crate::node::{Input, Request};
-use crate::oneshot;
+use crate::parts::membership::steps::Member;
+use crate::request::admin::AdminError;
+use crate::request::write::WriteError;
 
 /// The network for two ticks. It loses, repeats and reorders datagrams, as a transport may.
 const SLOPPY: NetworkConditions =

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::Storage;
+use raft_disk::{LogReader, WriteBatch};
 use raft_proto::{Entry, Index, Snapshot};
 
 use super::outcome::Check;
-use crate::disk::{LogReader, WriteBatch};
 
 /// The entries that a replica has stored, or has received within a snapshot.
 #[derive(Clone, Default)]

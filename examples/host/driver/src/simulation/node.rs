@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use raft_disk::Damage;
+use raft_disk::internal::simulated::Fault;
 use raft_proto::NodeId;
 
 use super::files::Files;
 use super::history::History;
 use super::settings::{Program, QUICK, Settings};
-use crate::disk::Damage;
-use crate::disk::internal::simulated::Fault;
 use crate::health::NodeHealth;
 use crate::machine::Untyped;
 use crate::node::Job;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 
 use super::changes::{self, Asked};
@@ -10,10 +11,10 @@ use super::damage;
 use super::outcome::Check;
 use super::place::Place;
 use super::settings::address;
-use crate::driver::{AdminError, Changed, Member};
 use crate::machine::Untyped;
 use crate::node::{Input, Request};
-use crate::oneshot;
+use crate::parts::membership::steps::Member;
+use crate::request::admin::{AdminError, Changed};
 
 /// The time after which most requests give up.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use raft_disk::GroupId;
 use raft_proto::NodeId;
-
-use crate::disk::GroupId;
 
 /// A node, and the number of one of its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

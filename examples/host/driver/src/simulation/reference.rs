@@ -5,6 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use fastrand::Rng;
+use raft_disk::internal::change_of;
 use raft_proto::{ConfChangeKind, ConfChangeSingle, Entry, Index, LogPosition, Payload, Term};
 use raft_sim::quietly;
 
@@ -14,7 +15,6 @@ use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Model, Output, Subject};
 use super::trickle::Trickle;
 use crate::applier::{AnyMachine, message_of};
-use crate::disk::internal::change_of;
 use crate::fatal::Fatal;
 use crate::machine::Envelope;
 

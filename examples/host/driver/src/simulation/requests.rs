@@ -14,9 +14,9 @@ use super::operator::Operator;
 use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
-use crate::driver::WriteError;
 use crate::machine::{Envelope, Stamp, WriteKey};
 use crate::node::{Input, WritePolicy};
+use crate::request::write::WriteError;
 
 /// The number of clients that use `write_once`.
 pub(super) const CLIENTS: usize = 3;

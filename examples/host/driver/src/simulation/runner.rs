@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fastrand::Rng;
+use raft_disk::internal::simulated::Guard;
 use raft_sim::choices::{Choices, padded};
 use raft_sim::{last_panic, quietly};
 
@@ -20,7 +21,6 @@ use super::subject::Subject;
 use super::trail::Trail;
 use super::{damage, healthy, liveness, script, trials};
 use crate::applier::message_of;
-use crate::disk::internal::simulated::Guard;
 
 /// The number of bytes that a seed stands for. They make several hundred requests and faults.
 const SEED_BYTES: usize = 1_500;

@@ -11,8 +11,8 @@ use super::place::Place;
 use super::requests::{CLIENTS, Requests};
 use super::settings::{ELECTION_TICKS, TICK};
 use super::{damage, operator, overload, probes};
-use crate::driver::Member;
 use crate::node::{Input, Request};
+use crate::parts::membership::steps::Member;
 
 /// Performs the next action. Repairs are more likely than faults, so that random bytes make progress, too.
 pub(super) fn act(requests: &mut Requests<'_>, choices: &mut Choices<'_>) -> Check {

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_disk::{GroupId, Uid};
 use raft_proto::{NodeId, Term};
 
 use super::clients::{OnChecked, typed_caller};
@@ -15,7 +16,6 @@ use super::node::Node;
 use super::outcome::Check;
 use super::place::Place;
 use super::replica::Replica;
-use crate::disk::{GroupId, Uid};
 use crate::machine::Machine;
 use crate::node::{Input, WritePolicy};
 use crate::request::write::{Applied, WriteError};

@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use crate::disk::internal::platform::open_file_limit;
+use raft_disk::internal::platform::open_file_limit;
 
 /// The share of the process's open files for each run. Its logs need about 20.
 const FILES_PER_RUN: u64 = 64;

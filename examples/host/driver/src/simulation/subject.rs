@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use fastrand::Rng;
+use futures_channel::oneshot::Sender;
 use raft_core::{ReadError, ReadMode};
+use raft_disk::GroupId;
 use raft_proto::{Index, LogPosition};
 
 use super::difference::Difference;
 use crate::applier::{AnyMachine, NewMachine};
 use crate::backup::{BackupError, NewCluster, Recovery};
-use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::machine::{Profile, Untyped};
 use crate::node::{Request, WritePolicy};
-use crate::oneshot::Sender;
 use crate::request::write::{Applied, WriteError};
 
 /// The output of a command.

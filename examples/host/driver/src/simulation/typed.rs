@@ -9,18 +9,18 @@ use std::sync::{PoisonError, RwLock};
 
 use bytes::Bytes;
 use fastrand::Rng;
+use futures_channel::oneshot::Sender;
 use raft_core::{ReadError, ReadMode};
+use raft_disk::{GroupId, Uid};
 use raft_proto::{Index, LogPosition};
 
 use super::difference::Difference;
 use super::subject::{AnyWriteResult, Bug, Model, Output, Subject, hide_output, is_known};
 use crate::applier::{AnyMachine, NewMachine};
 use crate::backup::{BackupError, NewCluster, Recovery};
-use crate::disk::{GroupId, Uid};
 use crate::fatal::Fatal;
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Profile, Sessions, Untyped};
 use crate::node::{Request, WritePolicy};
-use crate::oneshot::Sender;
 
 type Function<'a, A, T> = Box<dyn Fn(&A) -> T + 'a>;
 

@@ -1,6 +1,7 @@
 //! Requests about members that meet crashes, upgrades, or a leader whose configuration is outdated.
 
 use super::*;
+use crate::parts::membership::steps::SetMember;
 use crate::parts::upgrades::check_applied_versions;
 
 impl Cluster {

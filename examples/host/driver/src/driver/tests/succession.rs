@@ -3,6 +3,7 @@
 use raft_proto::{ConfChangeKind, ConfChangeSingle};
 
 use super::*;
+use crate::request::read::Read;
 
 fn clusters(leases: bool) -> impl Iterator<Item = (Cluster, [u64; 3])> {
     (0..20).map(move |seed| {

@@ -2,6 +2,9 @@
 
 use super::*;
 use crate::parts::forwarding::screening::{Forwarded, Screening};
+use crate::protocol::relay::Relay;
+use crate::request::read::Read;
+use crate::request::write::Write;
 
 #[test]
 fn the_requests_of_a_replaced_leader_end_in_an_idle_cluster() {

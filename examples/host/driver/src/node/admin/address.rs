@@ -3,10 +3,12 @@
 use std::task::Poll;
 use std::time::Duration;
 
+use raft_disk::{GroupId, Uid};
+
 use super::runtime::{Found, Link, Probe};
-use crate::disk::{GroupId, Uid};
-use crate::driver::{AdminError, Member};
 use crate::node::calls::context::{Context, Pending};
+use crate::parts::membership::steps::Member;
+use crate::request::admin::AdminError;
 
 pub(super) struct AddressCheck {
     /// The address to probe. `None` if no response is needed.

@@ -9,6 +9,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use raft_core::ReadMode;
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 use slog::info;
 
@@ -16,10 +17,9 @@ use super::broadcast::Broadcast;
 use super::catch_up::{CatchUp, Furthest};
 use super::leaving::{GroupOutcome, Leaving};
 use super::operation::{Leave, Operation};
-use crate::disk::GroupId;
-use crate::driver::AdminError;
 use crate::node::calls::context::Context;
 use crate::node::calls::reading::Confirmation;
+use crate::request::admin::AdminError;
 use crate::request::admin_retries::LONG_PAUSE;
 
 pub(super) const NO_LEADER: &str = "no reachable node leads it: start its nodes, or force the removal";

@@ -9,8 +9,8 @@ use raft_proto::NodeId;
 use super::catch_up::{CatchUp, Furthest};
 use super::errand::Errand;
 use super::operation::{Operation, from_json};
-use crate::driver::AdminError;
 use crate::node::calls::context::{Context, Scope};
+use crate::request::admin::AdminError;
 
 /// The longest time between two reports.
 const REPORT: Duration = Duration::from_secs(1);

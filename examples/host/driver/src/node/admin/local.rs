@@ -4,16 +4,17 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 
 use super::address::AddressCheck;
 use super::catch_up::CatchUp;
 use super::operation::{Operation, to_json, unknown};
 use super::runtime::{Link, ServiceCall};
-use crate::disk::GroupId;
-use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
 use crate::node::calls::context::{Context, Pending};
+use crate::parts::membership::steps::{Member, SetMember};
 use crate::parts::raft_ext::RaftExt;
+use crate::request::admin::{AdminError, Change, Changed, Transfer};
 
 type Answer<T> = Pending<Result<T, AdminError>>;
 

@@ -9,13 +9,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use raft_disk::{AddressBook, GroupId};
 use raft_proto::{ConfChangeSingle, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::disk::{AddressBook, GroupId};
-use crate::driver::{AdminError, Member};
+use crate::parts::membership::steps::Member;
 use crate::protocol::call::{CallHeader, CallKind};
+use crate::request::admin::AdminError;
 
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -113,7 +114,7 @@ mod tests {
     use raft_proto::{ConfChangeV2, ConfState, Index};
 
     use super::*;
-    use crate::driver::Changed;
+    use crate::request::admin::Changed;
 
     #[test]
     fn requests_and_replies_can_be_decoded() {

@@ -7,14 +7,14 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use raft_core::ReadMode;
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 
 use super::operation::Question;
 use super::survey::Survey;
-use crate::disk::GroupId;
-use crate::driver::AdminError;
 use crate::node::calls::context::{Context, Scope};
 use crate::node::calls::reading::Confirmation;
+use crate::request::admin::AdminError;
 
 /// Looks for the nodes of a removal that this node doesn't know as members.
 pub(super) struct Search {

@@ -4,9 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use raft_disk::GroupId;
+
 use super::meter::{Meter, Times};
 use super::refusals::Refusals;
-use crate::disk::GroupId;
 
 /// The number of groups with writes in flight from which a delay counts as the node's. With fewer, one slow
 /// group could hold up the others, and their own limits suffice.

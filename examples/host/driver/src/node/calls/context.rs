@@ -4,8 +4,9 @@ use std::pin::Pin;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use crate::disk::GroupId;
-use crate::driver::AdminError;
+use futures_channel::oneshot::{self, Receiver, Sender};
+use raft_disk::GroupId;
+
 use crate::driver::Driver;
 use crate::handshake::{Identity, Known};
 use crate::node::admin::runtime::Runtime;
@@ -13,7 +14,7 @@ use crate::node::files::budget::Budget;
 use crate::node::files::storage::Storage;
 use crate::node::settings::NodeSettings;
 use crate::node::state::groups::Groups;
-use crate::oneshot::{self, Receiver, Sender};
+use crate::request::admin::AdminError;
 use crate::request::class::Class;
 
 /// A request in progress. Dropping it reports its result, or its last error.

@@ -3,8 +3,8 @@
 use raft_proto::Index;
 
 use super::context::{Context, Next, OpenRequest, Scope};
-use crate::driver::AdminError;
 use crate::health::ProblemKind;
+use crate::request::admin::AdminError;
 use crate::request::class::Class;
 
 type Callback = Box<dyn FnOnce(Result<Index, AdminError>) + Send>;

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
+use raft_disk::internal::{Stamp, members};
 use raft_proto::NodeId;
 use slog::error;
 
 use super::Engine;
-use crate::disk::internal::{Stamp, members};
 use crate::handshake::Identity;
 use crate::health::ProblemKind;
 

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use raft_disk::GroupId;
 use raft_proto::{Body, Index, Message};
 
-use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::handshake::{FirstStart, Known, Successor};
 use crate::node::admin::operation::encode_reply;

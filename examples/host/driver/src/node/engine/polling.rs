@@ -6,15 +6,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 
 use super::Engine;
-use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::node::job::JobOutcome;
+use crate::node::engine::polling::network::datagram::Datagram;
+use crate::node::job::{Done, Job, JobKind, JobOutcome};
 use crate::node::state::effect::Effect;
 use crate::node::state::event::PeerEvent;
-use crate::node::{Datagram, Done, Job, JobKind};
 
 /// The part of a tick after which a busy node lets its caller look for inputs.
 const YIELDS_PER_TICK: u32 = 10;

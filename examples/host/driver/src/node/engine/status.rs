@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use raft_disk::GroupId;
+use raft_status::Status;
+
 use super::{Engine, State};
-use crate::disk::GroupId;
-use crate::driver::{Status, View};
+use crate::driver::View;
 use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::node::files::directory::Directory;
 use crate::node::files::log_queue::LogQueue;

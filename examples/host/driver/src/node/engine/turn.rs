@@ -5,17 +5,17 @@
 
 use std::time::Duration;
 
+use raft_disk::{GroupId, internal};
 use raft_proto::{Body, ConfState};
 
 use super::group_turn::{GroupTurn, forbids};
 use super::{Engine, State};
-use crate::disk::{GroupId, internal};
-use crate::driver::Formats;
 use crate::fatal::Fatal;
 use crate::node::admin::runtime::Runtime;
 use crate::node::calls::context::{Context, Current};
 use crate::node::state::effect::Effect;
 use crate::node::state::groups::{Groups, mark};
+use crate::parts::upgrades::Formats;
 
 impl Engine {
     pub fn next_effect(&mut self) -> Option<Effect> {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use raft_disk::{Disk, LogReader};
 use raft_proto::{ConfState, NodeId};
 
-use crate::disk::{Disk, LogReader};
 use crate::handshake::{Finding, FirstStart, Identity};
 use crate::node::error::StartError;
 use crate::node::settings::NodeSettings;

@@ -10,9 +10,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft_disk::GroupId;
+use raft_disk::internal::{Space, Trim};
+
 use super::suspected_quota::SuspectedQuota;
-use crate::disk::GroupId;
-use crate::disk::internal::{Space, Trim};
 use crate::parts::disk_state::Room;
 use crate::parts::snapshots::Footprint;
 

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use raft_disk::internal::{Need, Trim};
+use raft_disk::{DiskError, GroupId, LogWriter, SnapshotStore, WriteBatch, WriteRefusal};
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 
 use crate::applier::StoredSnapshot;
-use crate::disk::internal::{Need, Trim};
-use crate::disk::{DiskError, GroupId, LogWriter, SnapshotStore, WriteBatch, WriteRefusal};
 use crate::driver::DiskWrite;
 use crate::fatal::Fatal;
 use crate::machine::Stopwatch;

@@ -9,10 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_disk::AddressBook;
+use raft_disk::internal::Manifest;
 use raft_proto::Index;
 
-use crate::disk::AddressBook;
-use crate::disk::internal::Manifest;
 use crate::handshake::Identity;
 use crate::node::settings::NodeSettings;
 

@@ -1,13 +1,14 @@
 //! The results of a node's turn, before a transport carries them.
 
+use raft_disk::{AddressBook, GroupId};
 use raft_proto::{ConfState, Message, NodeId};
 
 use super::group::Summary;
-use crate::disk::{AddressBook, GroupId};
-use crate::driver::{Relay, SnapshotJob};
+use crate::applier::SnapshotJob;
 use crate::handshake::Known;
 use crate::node::job::Job;
 use crate::protocol::packet::Packet;
+use crate::protocol::relay::Relay;
 
 /// Something to do, in order. raft-host performs these with its connections and threads.
 /// [`Node::poll`](crate::node::Node::poll) turns them into datagrams and jobs.

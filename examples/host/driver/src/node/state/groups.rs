@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use raft_disk::GroupId;
+
 use super::group::Group;
-use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::neighbours::Change;
 use crate::node::admission::share::{MAX_BYTES, has_room};

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use raft_disk::GroupId;
 use raft_proto::{Body, Index, Message, NodeId};
-
-use crate::disk::GroupId;
 
 /// The longest time for which a notice waits.
 const MOMENT: Duration = Duration::from_millis(1);

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 
-use crate::disk::GroupId;
 use crate::protocol::relay::Relay;
 
 /// The election timeouts for which a reply is remembered at least, unless a sender has too many.

@@ -61,7 +61,7 @@ fn a_full_list_of_groups_refuses_a_new_one_by_name() {
     let mut world = World::new(1);
     let first = world.nodes.get_mut(&1).unwrap().engine.groups.touch(FIRST).unwrap();
     let delete = |group| {
-        let (answer, answered) = crate::oneshot::channel();
+        let (answer, answered) = futures_channel::oneshot::channel();
         first.driver.delete_group(GroupId(group), answer);
         answered
     };

@@ -1,9 +1,9 @@
 //! The leadership transfers that callers request.
 
+use futures_channel::oneshot;
 use raft_core::{RawNode, Storage, TransferEnd, TransferError, TransferOutcome};
 use raft_proto::{NodeId, Term};
 
-use crate::oneshot;
 use crate::parts::part::{Moment, Part};
 use crate::request::admin::{AdminError, Transfer};
 

@@ -9,9 +9,9 @@
 //! removing itself. Any quorum of the present voters ends the wait, since it overlaps each of the next ones.
 
 use raft_core::{ConfChangeProposal, Configuration, RawNode, Storage};
+use raft_disk::internal::change_of;
 use raft_proto::{ConfChangeV2, Entry, LogPosition, Term};
 
-use crate::disk::internal::change_of;
 use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;

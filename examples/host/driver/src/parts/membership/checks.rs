@@ -1,9 +1,9 @@
 //! Checks the membership changes that operators request, before the core gets them.
 
 use raft_core::{RawNode, Storage};
+use raft_disk::internal::change_of;
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, Index, NodeId};
 
-use crate::disk::internal::change_of;
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;

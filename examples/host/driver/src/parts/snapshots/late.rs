@@ -11,9 +11,9 @@
 //! That argument fails after disks were restored from copies. So a node that detects divergence first
 //! compares the snapshot's timeline with that of the current leader, and drops a snapshot of another history.
 
+use raft_disk::internal::Timeline;
 use raft_proto::{Body, Index, Message, Snapshot, Term};
 
-use crate::disk::internal::Timeline;
 use crate::parts::part::{Moment, Part};
 
 /// Returns the snapshot in a message, if it was sent before this term.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use raft_disk::DiskError;
+use raft_disk::internal::simulated::{self, Fault, with_fault};
 use raft_proto::{Index, NodeId};
 use raft_sim::random::AnyIndex;
 
 use super::{Cluster, Timer, about};
-use crate::disk::DiskError;
-use crate::disk::internal::simulated::{self, Fault, with_fault};
 use crate::fatal::Fatal;
 use crate::machine::Untyped;
 use crate::node::{MachineSource, Node, NodeSettings, StartError};

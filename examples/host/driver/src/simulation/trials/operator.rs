@@ -1,10 +1,10 @@
 //! The operator deletes a group, or bootstraps a node by mistake.
 
+use raft_disk::GroupId;
 use raft_proto::NodeId;
 
-use crate::disk::GroupId;
-use crate::driver::Member;
 use crate::node::{Input, Request};
+use crate::parts::membership::steps::Member;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::requests::Requests;
