@@ -14,7 +14,7 @@ use super::stored::StoredSnapshot;
 use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
 use crate::naive;
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// A snapshot to write to a file.
 pub struct SnapshotJob {

@@ -13,7 +13,7 @@ use super::failure::{Failure, guard_check};
 use super::speed::Speed;
 use crate::fatal::Fatal;
 use crate::machine::{Envelope, Machine, Profile};
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// A handle to a group's state machine, for reading it on any thread.
 pub struct Shared<M> {

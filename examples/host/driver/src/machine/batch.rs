@@ -12,8 +12,8 @@ use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
 use super::sessions::{Seen, Sessions};
 use super::stopwatch::Stopwatch;
-use crate::request::answer::Answer;
-use crate::request::write::WriteError;
+use crate::answer::Answer;
+use crate::write::WriteError;
 
 /// A committed command.
 pub(crate) struct Command {

@@ -1,7 +1,7 @@
 //! The constants of a state machine, for the code that doesn't know its type.
 
 use super::either::Machine;
-use crate::request::answer::{Answer, KeptOutput};
+use crate::answer::{Answer, KeptOutput};
 
 /// The properties of a type of state machine.
 #[derive(Clone, Copy)]

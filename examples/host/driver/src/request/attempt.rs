@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_proto::Term;
 
-use super::answer::AnyWrite;
+use crate::answer::AnyWrite;
 
 /// A write for a group's queue.
 pub struct Attempt {

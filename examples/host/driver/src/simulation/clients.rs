@@ -14,7 +14,7 @@ use super::reference::Reference;
 use super::remembered::Effect;
 use super::subject::{AnyWriteResult, Output};
 use crate::machine::Envelope;
-use crate::request::write::{Applied, Write, WriteError};
+use crate::write::{Applied, Write, WriteError};
 
 /// Returns a command without its stamp, which has a setting of the node that has sent it.
 pub(super) fn unstamped(command: &Bytes) -> Bytes {

@@ -28,7 +28,7 @@ use super::subject::Subject;
 use super::trail::Trail;
 use crate::machine::{self, Untyped};
 use crate::node::{Action, Input, Job, Request, WritePolicy};
-use crate::request::write::Write;
+use crate::write::Write;
 
 /// Something that happens on a node later.
 enum Timer {

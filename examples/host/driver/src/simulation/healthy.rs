@@ -15,7 +15,7 @@ use super::settings::{TICK, address};
 use crate::node::{Input, Request};
 use crate::parts::membership::steps::Member;
 use crate::request::admin::AdminError;
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// The network for two ticks. It loses, repeats and reorders datagrams, as a transport may.
 const SLOPPY: NetworkConditions =

@@ -7,7 +7,7 @@ use super::outcome::{Check, Mark};
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{SECOND, TICK};
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// The time of a command. It is long, so that a few commands suffice.
 const COST: u64 = 4 * TICK;

@@ -16,7 +16,7 @@ use super::place::Place;
 use super::service::{self, Service};
 use crate::machine::{Envelope, Stamp, WriteKey};
 use crate::node::{Input, WritePolicy};
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// The number of clients that use `write_once`.
 pub(super) const CLIENTS: usize = 3;

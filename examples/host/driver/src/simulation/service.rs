@@ -18,7 +18,7 @@ use super::place::Place;
 use super::replica::Replica;
 use crate::machine::Machine;
 use crate::node::{Input, WritePolicy};
-use crate::request::write::{Applied, WriteError};
+use crate::write::{Applied, WriteError};
 
 /// The simulated time between two turns of a [service](super::Simulation::service).
 pub const TURN_INTERVAL: Duration = Duration::from_millis(10);

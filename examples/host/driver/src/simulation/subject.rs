@@ -19,7 +19,7 @@ use crate::backup::{BackupError, NewCluster, Recovery};
 use crate::fatal::Fatal;
 use crate::machine::{Profile, Untyped};
 use crate::node::{Request, WritePolicy};
-use crate::request::write::{Applied, WriteError};
+use crate::write::{Applied, WriteError};
 
 /// The output of a command.
 pub(super) trait Output: Any + Debug + Send {}

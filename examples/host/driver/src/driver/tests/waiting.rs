@@ -4,7 +4,7 @@ use super::*;
 use crate::parts::forwarding::screening::{Forwarded, Screening};
 use crate::protocol::relay::Relay;
 use crate::request::read::Read;
-use crate::request::write::Write;
+use crate::write::Write;
 
 #[test]
 fn the_requests_of_a_replaced_leader_end_in_an_idle_cluster() {

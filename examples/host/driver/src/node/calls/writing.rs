@@ -3,13 +3,13 @@
 use std::task::Poll;
 
 use super::context::{Context, Next, OpenRequest, Pending, Scope, no_group};
+use crate::answer::WriteResult;
 use crate::machine::Machine;
-use crate::request::answer::WriteResult;
 use crate::request::attempt::Claim;
 use crate::request::class::Class;
 use crate::request::condition::Step;
-use crate::request::write::{Applied, Write, WriteError};
 use crate::request::write_attempts::{Interruption, WriteAttempts};
+use crate::write::{Applied, Write, WriteError};
 
 /// The number of commands that a turn checks itself. A job checks the others, because `check` may be slow.
 const CHECKS_PER_TURN: usize = 8;

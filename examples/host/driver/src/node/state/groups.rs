@@ -11,7 +11,7 @@ use crate::neighbours::Change;
 use crate::node::admission::share::{MAX_BYTES, has_room};
 use crate::node::admission::{NodeLimits, refuse};
 use crate::request::attempt::Attempt;
-use crate::request::write::WriteError;
+use crate::write::WriteError;
 
 /// The ticks for which a node that has caught up in the first group listens for the members of the others.
 const LISTEN_TICKS: u8 = 20;

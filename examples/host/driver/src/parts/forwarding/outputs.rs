@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft_proto::{Index, LogPosition};
 
+use crate::answer::{Answer, KeptOutput};
 use crate::machine::OutputType;
-use crate::request::answer::{Answer, KeptOutput};
 
 /// The memory for the outputs that all groups of a node keep, in bytes. An output counts as much as its
 /// command, because its own size is unknown.

@@ -5,7 +5,7 @@ use raft_proto::Entry;
 
 use super::*;
 use crate::fixtures::id;
-use crate::request::write::{Applied, Write};
+use crate::write::{Applied, Write};
 
 const TERM: Term = Term::new(1);
 

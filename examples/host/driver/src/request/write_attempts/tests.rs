@@ -1,12 +1,11 @@
 //! The moments that raft-host's table of situations can't bring about with real clocks.
 
+use raft_proto::Index;
 use raft_proto::Term;
 
-use raft_proto::Index;
-
 use super::*;
+use crate::answer::Answer;
 use crate::fixtures::id;
-use crate::request::answer::Answer;
 
 const TIME: Duration = Duration::from_secs(1);
 const LOST: WriteError = WriteError::Unknown("lost");

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use raft_core::ReadMode;
 use raft_proto::{LogPosition, NodeId};
 
-use crate::request::write::WriteError;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
@@ -13,6 +12,7 @@ use crate::simulation::requests::Requests;
 use crate::simulation::settings::{SECOND, TICK};
 use crate::simulation::subject::{Bug, is_known};
 use crate::simulation::{damage, liveness, operator};
+use crate::write::WriteError;
 
 /// The default timeout of a host's calls.
 const TIMEOUT: u64 = 10 * SECOND;

@@ -6,7 +6,7 @@ use std::any::Any;
 use bytes::Bytes;
 use futures_channel::oneshot::{self, Canceled, Receiver, Sender};
 
-use super::write::{Applied, Write, WriteError};
+use crate::write::{Applied, Write, WriteError};
 
 pub(crate) type WriteResult<T> = Result<Applied<T>, WriteError>;
 
