@@ -15,7 +15,7 @@ use crate::node::Job;
 
 /// The real node, and the state of the runtime around it.
 pub(super) struct Process {
-    pub(super) node: crate::Node<Untyped>,
+    pub(super) node: crate::node::Node<Untyped>,
     /// The time at which the runtime polls the node without an input.
     pub(super) alarm: u64,
     pub(super) writing: Option<LogJob>,

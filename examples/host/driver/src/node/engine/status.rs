@@ -114,7 +114,7 @@ impl Engine {
     }
 
     /// Returns the reason why the node has ended.
-    pub(crate) fn failure(&self) -> Option<&crate::Fatal> {
+    pub(crate) fn failure(&self) -> Option<&crate::fatal::Fatal> {
         self.failure.as_ref()
     }
 

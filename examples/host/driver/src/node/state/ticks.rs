@@ -81,7 +81,7 @@ impl Ticks {
 /// A leader's lease must run out meanwhile, because the other nodes continue. An
 /// [`Instant`](std::time::Instant) may stand still instead.
 pub fn uptime() -> Duration {
-    crate::disk::internal::platform::uptime()
+    raft_disk::internal::platform::uptime()
 }
 
 #[cfg(test)]
