@@ -34,6 +34,10 @@ pub(crate) struct LogTail {
     handed: Index,
 }
 
+/// The number of open entries beyond which each further proposal is counted at once. Smaller batches are
+/// usually sealed before a status asks for their size.
+const MAX_UNCOUNTED: usize = 64;
+
 /// The buffers of a leader.
 #[derive(Clone, Debug, Default)]
 struct Open {
@@ -42,8 +46,7 @@ struct Open {
     entries: Vec<Entry>,
     /// An empty buffer for the next proposals.
     spare: Vec<Entry>,
-    /// The number and the encoded length of the `entries` that are counted. Counting begins with the second
-    /// proposal, because most are the only one of their batch.
+    /// The number and the encoded length of the first `entries`, which a status needn't count again.
     counted: (usize, u64),
 }
 
@@ -52,6 +55,11 @@ impl Open {
     fn bytes(&self) -> u64 {
         let (count, bytes) = self.counted;
         self.entries.iter().skip(count).fold(bytes, |bytes, entry| bytes.saturating_add(entry.encoded_len()))
+    }
+
+    #[inline(never)]
+    fn count(&mut self) {
+        self.counted = (self.entries.len(), self.bytes());
     }
 
     #[inline(never)]
@@ -199,7 +207,9 @@ impl LogTail {
             core::mem::swap(&mut open.entries, entries);
         } else {
             open.entries.append(entries);
-            open.counted = (open.entries.len(), open.bytes());
+            if open.entries.len() > MAX_UNCOUNTED {
+                open.count();
+            }
         }
     }
 

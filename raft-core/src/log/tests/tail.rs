@@ -269,3 +269,17 @@ fn only_large_buffers_are_freed() {
         assert_eq!(left, used, "small buffers are reused");
     }
 }
+
+#[test]
+fn the_size_is_exact_however_many_proposals_are_open() {
+    let (mut tail, mut bytes) = (LogTail::new(position(1, 1)), 0);
+    for round in 0..400 {
+        let mut entries = entries_after(tail.last().index.get(), &[1, 1][..=round % 2]);
+        bytes += Entries::from(entries.clone()).encoded_len();
+        tail.append(&mut entries);
+        if round % 150 == 149 {
+            tail.seal();
+        }
+        assert_eq!(tail.bytes(), bytes);
+    }
+}
