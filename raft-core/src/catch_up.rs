@@ -1,6 +1,6 @@
 //! One budget for all groups in which a machine is behind.
 
-use alloc::collections::VecDeque;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use raft_proto::{Index, NodeId};
@@ -46,15 +46,17 @@ pub struct CatchUp<G> {
     max_queued_bytes: u64,
     max_sending: usize,
     max_snapshots: usize,
-    /// The groups that may need a turn, in order. Each is listed once.
-    waiting: VecDeque<G>,
-    /// The number of them that were passed over since the last tick, while all snapshots' turns were taken.
-    /// Otherwise each call would inspect all groups of a machine that has lost its disk.
-    passed: usize,
+    /// The groups that may need a turn, by their place in the queue.
+    waiting: BTreeMap<i64, G>,
+    /// The place of each of these groups.
+    places: BTreeMap<G, i64>,
+    /// The groups before this place were passed over since the last tick, while all snapshots' turns were
+    /// taken. Otherwise each call would inspect all groups of a machine that has lost its disk.
+    resume_from: i64,
     turns: Vec<(G, Turn)>,
 }
 
-impl<G: Copy + PartialEq> CatchUp<G> {
+impl<G: Copy + Ord> CatchUp<G> {
     /// Pauses `peer` in all groups, which get their turns in this order.
     ///
     /// Call this at your start, and whenever the connection to `peer` breaks.
@@ -62,10 +64,11 @@ impl<G: Copy + PartialEq> CatchUp<G> {
         peer: NodeId,
         groups: impl IntoIterator<Item = (G, &'a mut RawNode<S>)>,
     ) -> CatchUp<G> {
-        let mut waiting = VecDeque::new();
-        for (group, node) in groups {
+        let (mut waiting, mut places) = (BTreeMap::new(), BTreeMap::new());
+        for ((group, node), place) in groups.into_iter().zip(0..) {
             node.pause_entries(peer, true);
-            waiting.push_back(group);
+            waiting.insert(place, group);
+            places.insert(group, place);
         }
         CatchUp {
             peer,
@@ -73,7 +76,8 @@ impl<G: Copy + PartialEq> CatchUp<G> {
             max_sending: 2,
             max_snapshots: 2,
             waiting,
-            passed: 0,
+            places,
+            resume_from: i64::MIN,
             turns: Vec::new(),
         }
     }
@@ -102,14 +106,16 @@ impl<G: Copy + PartialEq> CatchUp<G> {
     ///
     /// Call this whenever a node becomes the leader. Otherwise the peer stays paused in that group.
     pub fn on_elected(&mut self, group: G) {
-        self.waiting.retain(|other| *other != group);
-        self.waiting.push_front(group);
-        self.passed = 0;
+        self.stop_waiting(group);
+        let place = self.waiting.keys().next().map_or(0, |first| first.saturating_sub(1));
+        self.waiting.insert(place, group);
+        self.places.insert(group, place);
+        self.resume_from = i64::MIN;
     }
 
     /// Advances the clock that ends turns without progress. Call this once for each tick of your nodes.
     pub fn tick(&mut self) {
-        self.passed = 0;
+        self.resume_from = i64::MIN;
         for (_, turn) in &mut self.turns {
             turn.idle_ticks = turn.idle_ticks.saturating_add(1);
         }
@@ -137,21 +143,21 @@ impl<G: Copy + PartialEq> CatchUp<G> {
             return None;
         }
         let is_crowded = snapshots >= self.max_snapshots;
-        let mut at = if is_crowded { self.passed } else { 0 };
-        while let Some(&group) = self.waiting.get(at) {
+        let mut from = if is_crowded { self.resume_from } else { i64::MIN };
+        while let Some((&place, &group)) = self.waiting.range(from..).next() {
+            from = place.saturating_add(1);
             let Some(node) = find(groups, group) else {
-                self.stop_waiting(at);
+                self.stop_waiting(group);
                 continue;
             };
             let status = node.inspect().peer(peer);
             let must_wait =
                 |status: &PeerStatus| !has_responded(status) || (is_crowded && needs_snapshot(node, status));
             if status.as_ref().is_some_and(must_wait) {
-                at = at.saturating_add(1);
-                self.passed = if is_crowded { at } else { self.passed };
+                self.resume_from = if is_crowded { from } else { self.resume_from };
                 continue;
             }
-            self.stop_waiting(at);
+            self.stop_waiting(group);
             match (node.inspect().why_paused(peer), status) {
                 (Some(WhyPaused::PausedByCaller), Some(status)) => {
                     self.turns.push((group, Turn::begin(node, &status)));
@@ -167,9 +173,10 @@ impl<G: Copy + PartialEq> CatchUp<G> {
         None
     }
 
-    fn stop_waiting(&mut self, at: usize) {
-        self.waiting.remove(at);
-        self.passed = self.passed.saturating_sub((at < self.passed).into());
+    fn stop_waiting(&mut self, group: G) {
+        if let Some(place) = self.places.remove(&group) {
+            self.waiting.remove(&place);
+        }
     }
 }
 

@@ -300,6 +300,7 @@ fn empty_machine(groups: u64) -> u64 {
     }
     counted(|| {
         let mut turns = VecDeque::new();
+        (0..nets.len()).for_each(|group| catch_up.on_elected(group));
         for _ in 0..groups {
             while let Some(group) = catch_up.resume_next(0, &mut nets, |all, at| Some(all[at].leader())) {
                 turns.push_back(group);
