@@ -14,6 +14,7 @@ mod events;
 mod history;
 mod import;
 mod leases;
+mod order;
 mod pinned;
 mod plan;
 mod range;

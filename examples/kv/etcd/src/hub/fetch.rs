@@ -39,6 +39,11 @@ impl Fetch {
         self.revisions.clone()
     }
 
+    /// Returns whether its events need the keys' previous values.
+    pub fn prev_kv(&self) -> bool {
+        self.request.prev_kv
+    }
+
     /// Returns an event as the client wants it, unless the watch leaves it out.
     pub fn select(&self, event: Event) -> Option<Event> {
         let filter = match event.r#type() {

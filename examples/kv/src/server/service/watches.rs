@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 
 use super::keys::UNDER_LOCK;
-use super::memory::{Charged, SMALL};
+use super::memory::{Charged, QUICK, SMALL};
 use super::state::{Receiver, Service, Sink, Watches};
 use crate::server::error::Error;
 use crate::task::spawn_blocking;
@@ -49,12 +49,14 @@ impl Reader {
         let end = *fetch.revisions().end();
         if let Some((last, events, size)) = &self.last
             && (last.revisions(), last.keys()) == (fetch.revisions(), fetch.keys())
+            && (last.prev_kv() || !fetch.prev_kv())
             && *size <= room
         {
             return Some((fetch.responses(events.iter().cloned(), end), end));
         }
+        let view = self.pinned.view();
         let (events, up_to) =
-            self.pinned.view().events_within(fetch.revisions(), fetch.keys(), UNDER_LOCK, room).ok()?;
+            view.events_within(fetch.revisions(), fetch.keys(), fetch.prev_kv(), UNDER_LOCK, room).ok()?;
         if up_to == end {
             self.last = Some((fetch.clone(), events.clone(), events.iter().map(Message::encoded_len).sum()));
         }
@@ -167,6 +169,11 @@ impl Service {
                     }
                     Some((more, up_to)) => {
                         self.watches().hub.fetched(id, &fetch, up_to, !more.is_empty());
+                        if up_to < *fetch.revisions().end() && !more.is_empty() {
+                            // The next revision is unlikely to fit.
+                            responses.extend(more);
+                            break;
+                        }
                         room = room.saturating_sub(more.iter().map(Message::encoded_len).sum());
                         responses.extend(more);
                     }
@@ -200,8 +207,13 @@ impl Drop for WatchStream<'_> {
 /// Returns the events of the first revision that a watch needs, or `None` if it is compacted.
 fn first_revision<'a>(pinned: &'a Pinned, fetch: &'a Fetch) -> Option<impl Iterator<Item = Event>> {
     let revision = *fetch.revisions().start();
-    let events = pinned.view().events(revision, fetch.keys()).ok()?;
-    Some(events.take_while(move |event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision == revision)))
+    pinned.view().events(revision..=revision, fetch.keys(), fetch.prev_kv()).ok()
+}
+
+/// Returns the memory for an event in a list, and for its encoding in protobuf, in bytes.
+fn memory(event: &Event) -> u64 {
+    // A list grows by doubling.
+    (2 * size_of::<Event>() + event.encoded_len()) as u64
 }
 
 impl<'a> WatchStream<'a> {
@@ -266,22 +278,10 @@ impl<'a> WatchStream<'a> {
     /// watch ends as after a compaction, and its client lists the keys again.
     async fn large_revision(&self, fetch: Fetch) -> Result<Charged<Vec<WatchResponse>>, Error> {
         let (service, revision) = (self.service, *fetch.revisions().start());
-        let (pinned, measured) = (service.pin()?, fetch.clone());
-        let size = move || {
-            let events = first_revision(&pinned, &measured)?.filter_map(|event| measured.select(event));
-            // A list grows by doubling.
-            Some(events.map(|event| (2 * size_of::<Event>() + event.encoded_len()) as u64).sum::<u64>())
+        let built = match self.build_at_once(&fetch).await? {
+            Some(responses) => Some(responses),
+            None => self.build_aside(&fetch).await?,
         };
-        let size = service.aside(None, size).await?.unwrap_or(0);
-        let mut built = None;
-        if let Ok(reserved) = service.events.reserve(size.saturating_mul(self.weight), None).await {
-            let (pinned, fetch) = (service.pin()?, fetch.clone());
-            let build = move || {
-                let responses = fetch.responses(first_revision(&pinned, &fetch)?, revision);
-                Some(reserved.map(|()| responses))
-            };
-            built = service.aside(None, build).await?;
-        }
         let Some(responses) = built else {
             let compacted = service.view(|view| view.compacted())?.max(revision + 1);
             return Ok(Charged::free(vec![service.watches().hub.compacted(
@@ -292,5 +292,40 @@ impl<'a> WatchStream<'a> {
         };
         service.watches().hub.fetched(self.receiver.id, &fetch, revision, !responses.value.is_empty());
         Ok(responses)
+    }
+
+    /// Returns the responses with a watch's next revision, if they are quick to build and their memory is free.
+    async fn build_at_once(&self, fetch: &Fetch) -> Result<Option<Charged<Vec<WatchResponse>>>, Error> {
+        let (revision, pinned) = (*fetch.revisions().start(), self.service.pin()?);
+        let room = usize::try_from(QUICK / self.weight).unwrap_or(usize::MAX);
+        let found =
+            pinned.view().events_within(revision..=revision, fetch.keys(), fetch.prev_kv(), UNDER_LOCK, room);
+        let Some((events, _)) = found.ok().filter(|(_, up_to)| *up_to == revision) else { return Ok(None) };
+        let responses = fetch.responses(events, revision);
+        let size: u64 = responses.iter().flat_map(|response| &response.events).map(memory).sum();
+        // The events don't count yet, so they must not wait for the budget.
+        let reserved = self.service.events.reserve(size * self.weight, Some(Instant::now().into())).await;
+        Ok(reserved.ok().map(|reserved| reserved.map(|()| responses)))
+    }
+
+    /// Measures a watch's next revision, waits for its memory, and builds the responses on another thread. Returns
+    /// `None` if the revision is compacted or exceeds the budget.
+    async fn build_aside(&self, fetch: &Fetch) -> Result<Option<Charged<Vec<WatchResponse>>>, Error> {
+        let (service, revision) = (self.service, *fetch.revisions().start());
+        let (pinned, measured) = (service.pin()?, fetch.clone());
+        let size = move || {
+            let events = first_revision(&pinned, &measured)?.filter_map(|event| measured.select(event));
+            Some(events.map(|event| memory(&event)).sum::<u64>())
+        };
+        let size = service.aside(None, size).await?.unwrap_or(0);
+        let Ok(reserved) = service.events.reserve(size.saturating_mul(self.weight), None).await else {
+            return Ok(None);
+        };
+        let (pinned, fetch) = (service.pin()?, fetch.clone());
+        let build = move || {
+            let responses = fetch.responses(first_revision(&pinned, &fetch)?, revision);
+            Some(reserved.map(|()| responses))
+        };
+        service.aside(None, build).await
     }
 }

@@ -6,9 +6,11 @@
 //! Changes are numbered in their order. The numbers, and how many compacted changes are still in memory,
 //! differ between nodes, so neither may decide the effect of a command.
 
+use std::cell::Cell;
+use std::cmp::Ordering::Equal;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use raft_etcd::Keys;
@@ -20,13 +22,27 @@ use super::tree::{Iter, Key, Tree};
 const FEW: u64 = 8;
 
 /// A change of a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) key: Bytes,
     /// The key's state before. `None` means that it was absent.
     pub(super) before: Option<Box<Record>>,
     /// Whether the key exists after the change.
     pub(super) exists: bool,
+    next: Link,
+}
+
+/// The distance from a change to the next one of its key, or 0.
+///
+/// It is set without copying the nodes that clones share. So it may point beyond the end of a clone, or to the
+/// place of a change that was undone, and its target must be checked.
+#[derive(Debug, Default)]
+struct Link(AtomicU32);
+
+impl Clone for Link {
+    fn clone(&self) -> Link {
+        Link(self.0.load(Ordering::Relaxed).into())
+    }
 }
 
 /// The place of a change in the log. Both fields ascend.
@@ -129,8 +145,29 @@ impl History {
 
     /// Returns the first change of a key from this number on.
     pub(super) fn next_of(&self, key: &[u8], number: u64) -> Option<&Change> {
-        let ((found, number), ()) = self.by_key.at(self.rank(key, number))?;
+        let ((found, number), ()) = self.by_key.seek(key, |other| order(other, key, number).is_lt())?;
         if found == key { self.get(*number).map(|next| next.change) } else { None }
+    }
+
+    /// Returns the state that a put has set, if its link leads to the change that has replaced that state.
+    pub(super) fn linked_state(&self, put: Numbered<'_>) -> Option<&Record> {
+        let distance = Some(put.change.next.0.load(Ordering::Relaxed)).filter(|distance| *distance > 0)?;
+        let next = self.get(put.number + u64::from(distance))?.change;
+        // A revision sets a key at most once.
+        let state = next.before.as_deref().filter(|state| state.revised().modified == put.revision);
+        state.filter(|_| compare(&next.key, &put.change.key).is_eq())
+    }
+
+    /// Returns the changes of each of these keys, in the order of the keys. The time for a key hardly depends on
+    /// the number of its changes.
+    pub(super) fn chains(&self, keys: Keys<'_>) -> impl Iterator<Item = Chain<'_>> + use<'_> {
+        let mut rest = positions(&self.by_key, keys);
+        std::iter::from_fn(move || {
+            let ((key, first), ()) = self.by_key.slice(rest.clone()).next()?;
+            rest.start = self.rank(key, u64::MAX);
+            let ((_, last), ()) = self.by_key.at(rest.start - 1)?;
+            Some(Chain { history: self, key, first: *first, last: *last })
+        })
     }
 
     /// Selects the changes of some keys among those with these numbers, from the log or from the index,
@@ -148,10 +185,25 @@ impl History {
     /// Adds a change, after which the key `exists` or not.
     pub(super) fn push(&mut self, revision: i64, key: Bytes, before: Option<Record>, exists: bool) {
         let number = self.end();
-        self.by_key.upsert(&key, |other| order(other, &key, number), |_| Some(((key.clone(), number), ())));
+        // The search for the end of the key's entries passes the last of them.
+        let previous = Cell::new(None);
+        let probe = |other: &(Bytes, u64)| {
+            let bytes = compare(&other.0, &key);
+            if bytes.is_eq() && other.1 < number {
+                previous.set(previous.get().max(Some(other.1)));
+            }
+            bytes.then(other.1.cmp(&number))
+        };
+        self.by_key.upsert(&key, probe, |_| Some(((key.clone(), number), ())));
+        if let Some(previous) =
+            previous.get().filter(|previous| *previous >= self.freed).and_then(|it| self.get(it))
+        {
+            let distance = u32::try_from(number - previous.number).unwrap_or(0);
+            previous.change.next.0.store(distance, Ordering::Relaxed);
+        }
         let stamp = Stamp { revision, offset: self.size };
         self.size += size(key.len(), before.as_ref());
-        self.log.push(stamp, Change { key, before: before.map(Box::new), exists });
+        self.log.push(stamp, Change { key, before: before.map(Box::new), exists, next: Link::default() });
     }
 
     /// Corrects [`Change::exists`] of each change that isn't the last of its key. A snapshot doesn't store
@@ -240,7 +292,32 @@ impl Key for (Bytes, u64) {
 
 /// Compares an entry of the index with a key and a number.
 fn order(entry: &(Bytes, u64), key: &[u8], number: u64) -> std::cmp::Ordering {
-    (&entry.0[..], entry.1).cmp(&(key, number))
+    compare(&entry.0, key).then(entry.1.cmp(&number))
+}
+
+/// Compares two keys. The changes of a key usually share its memory.
+fn compare(a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+    if std::ptr::eq(a, b) { Equal } else { a.cmp(b) }
+}
+
+/// The changes of one key that are in memory: see [`History::chains`].
+pub(super) struct Chain<'a> {
+    history: &'a History,
+    pub(super) key: &'a Bytes,
+    /// The numbers of its first and its last change.
+    first: u64,
+    last: u64,
+}
+
+impl<'a> Chain<'a> {
+    /// Returns the first and the last of the changes from this number on.
+    pub(super) fn ends_from(&self, number: u64) -> Option<(&'a Change, &'a Change)> {
+        let get = |number| self.history.get(number).map(|found| found.change);
+        let last = (number <= self.last).then(|| get(self.last))??;
+        let first =
+            if number <= self.first { get(self.first) } else { self.history.next_of(self.key, number) };
+        Some((first?, last))
+    }
 }
 
 /// The changes of some keys: see [`History::select`].
@@ -284,6 +361,13 @@ impl<'a, 'k> Selection<'a, 'k> {
         in_order.into_iter().flatten().chain(sorted.into_iter().filter_map(|number| history.get(number)))
     }
 
+    /// Restricts the selection of a range to a part of that range.
+    pub(super) fn narrow(&mut self, keys: Keys<'k>) {
+        let by_key = &self.history.by_key;
+        self.keys = keys;
+        self.indexed = self.indexed.is_some().then(|| by_key.slice(positions(by_key, keys)));
+    }
+
     /// Shortens the selection so that it visits at most `most` entries. Returns the revision of the first
     /// change that may be missing then.
     pub(super) fn shorten(&mut self, most: u64) -> Option<i64> {
@@ -302,5 +386,48 @@ impl<'a, 'k> Selection<'a, 'k> {
         };
         self.numbers.end = end;
         self.history.get(end).map(|first| first.revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_proto::Index;
+
+    use super::*;
+    use crate::machine::store::{Revised, Versioned};
+
+    /// Draws puts and undoes some of them. The value of each state is its key.
+    #[test]
+    fn most_puts_are_linked_to_their_state_and_none_to_another() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let (mut history, mut modified, mut clones) = (History::default(), [0; 12], Vec::new());
+        for revision in 1..300 {
+            let (mut keys, before) = (Vec::from_iter(0..12_u8), modified);
+            rng.shuffle(&mut keys);
+            for key in keys.into_iter().take(rng.usize(1..9)) {
+                let modified = std::mem::replace(&mut modified[usize::from(key)], revision);
+                let revised = Revised { modified, version: 1, ..Revised::default() };
+                let state =
+                    Record::new(Versioned { value: vec![key].into(), modified: Index::ZERO }, Some(revised));
+                history.push(revision, vec![key].into(), Some(state), true);
+            }
+            if rng.u8(..4) == 0 {
+                while history.pop_after(revision - 1).is_some() {}
+                modified = before;
+            }
+            clones.extend((revision % 100 == 99).then(|| history.clone()));
+        }
+        for history in clones {
+            let mut linked = 0;
+            for put in history.changes(0..history.end()) {
+                let Some(state) = history.linked_state(put) else { continue };
+                assert_eq!(
+                    (&state.versioned.value, state.revised().modified),
+                    (&put.change.key, put.revision)
+                );
+                linked += 1;
+            }
+            assert!(linked > history.end() * 9 / 10, "{linked} of {}", history.end());
+        }
     }
 }

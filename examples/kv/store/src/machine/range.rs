@@ -3,25 +3,28 @@
 //! The keys at a revision are the current ones that weren't modified since, and the earlier states in the
 //! history that were set up to that revision and replaced after it.
 
-use std::cmp::Ordering;
-
-use bytes::Bytes;
 use raft_etcd::messages::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 use raft_etcd::{Error, Keys};
 
+use super::history::Change;
+use super::order::{Found, order, sort};
 use super::store::{Record, Revised};
 use super::view::View;
 use super::work::Work;
 
-/// A key in its state at the revision that is read.
-pub(super) type Found<'a> = (&'a Bytes, &'a Record);
+/// The number of changes for each key from which seeking is faster than a scan. Tests use a low number, so that
+/// short histories take both ways.
+const CHANGES_PER_SEEK: u64 = if cfg!(test) { 2 } else { 64 };
+/// The work of seeking a key's first and last change, and the next key.
+const VISITS_PER_SEEK: u64 = 3;
 
 impl<'a> View<'a> {
     /// Reads keys. The caller has [checked](raft_etcd::check::range) the request.
     ///
     /// With a limit, and sorted by key or not at all, the time depends on the limit and not on the size of
     /// the range. A read of an earlier revision also visits the changes since then, or the history of the
-    /// range if that is shorter. [`range_cost`](View::range_cost) tells the work in advance.
+    /// range if that is shorter, or only a few changes of each key if the keys change often.
+    /// [`range_cost`](View::range_cost) tells the work in advance.
     ///
     /// # Errors
     /// Returns an error if the revision was compacted, or doesn't exist yet.
@@ -72,15 +75,12 @@ impl<'a> View<'a> {
         let mut current = self.store().select(keys);
         let (mut count, mut created) = (current.len(), 0);
         if revision < self.revision() {
-            let changes = self.history().select(keys, self.history().since(revision));
-            work.add(changes.visits())?;
-            for change in changes.unordered().map(|numbered| numbered.change) {
+            self.changes_since(request, revision, current.len(), work, |change, exists, work| {
                 count += usize::from(change.before.is_some());
-                created += usize::from(change.exists);
-                if let Some(before) = change.before.as_deref().filter(|before| is_listed(before)) {
-                    found((&change.key, before), work)?;
-                }
-            }
+                created += usize::from(exists);
+                let before = change.before.as_deref().filter(|before| is_listed(before));
+                before.map_or(Some(()), |before| found((&change.key, before), work))
+            })?;
         }
         let mut missing = if stops_early(request) { wanted(request) } else { usize::MAX };
         // Each key is counted before it is visited, so that a large range is refused at once.
@@ -100,6 +100,43 @@ impl<'a> View<'a> {
         Some(count.saturating_sub(created))
     }
 
+    /// Passes the changes of a range after a revision to `visit`, each with whether its key exists afterwards.
+    /// All changes of a key may be passed as one, which is the first. `current` is the number of keys that the
+    /// range has now.
+    fn changes_since(
+        &self,
+        request: &RangeRequest,
+        revision: i64,
+        current: usize,
+        work: &mut Work,
+        mut visit: impl FnMut(&'a Change, bool, &mut Work) -> Option<()>,
+    ) -> Option<()> {
+        let (history, keys) = (self.history(), Keys::new(&request.key, &request.range_end));
+        let numbers = history.since(revision);
+        let mut changes = history.select(keys, numbers.clone());
+        let (most, current) = (changes.visits() / CHANGES_PER_SEEK, current as u64);
+        if most > current {
+            let mut chains = history.chains(keys);
+            // The number of deleted keys is unknown. If they take more than an eighth of a scan's time, the
+            // rest of the range is scanned.
+            let mut seeks = most.min(current + most / 8);
+            let rest = loop {
+                let Some(chain) = chains.next() else { return Some(()) };
+                if seeks == 0 {
+                    break chain.key;
+                }
+                seeks -= 1;
+                work.add(VISITS_PER_SEEK)?;
+                if let Some((first, last)) = chain.ends_from(numbers.start) {
+                    visit(first, last.exists, work)?;
+                }
+            };
+            changes.narrow(Keys::new(rest, &request.range_end));
+        }
+        work.add(changes.visits())?;
+        changes.unordered().try_for_each(|found| visit(found.change, found.change.exists, work))
+    }
+
     /// Returns a key in its state at a revision that can be read.
     fn state_at(&self, key: &[u8], revision: i64) -> Option<Found<'a>> {
         let current = self.store().get(key).map(|(key, record)| (key, record));
@@ -113,7 +150,7 @@ impl<'a> View<'a> {
 
 /// Sorts the keys and cuts them to the limit. Returns them as a response without a header.
 pub(super) fn respond(request: &RangeRequest, mut found: Vec<Found<'_>>, count: usize) -> RangeResponse {
-    found.sort_by(|a, b| order(request, a, b));
+    sort(request, &mut found);
     let limit = limit(request).unwrap_or(usize::MAX);
     let message = |(key, record): &Found<'_>| {
         if request.keys_only { record.message_without_value(key) } else { record.message(key) }
@@ -125,19 +162,6 @@ pub(super) fn respond(request: &RangeRequest, mut found: Vec<Found<'_>>, count: 
         more: found.len() > limit,
         count: i64::try_from(count).unwrap_or(i64::MAX),
     }
-}
-
-/// Compares two keys in the order of the response. Keys with equal fields ascend in both directions.
-fn order(request: &RangeRequest, (a_key, a): &Found<'_>, (b_key, b): &Found<'_>) -> Ordering {
-    let order = match request.sort_target() {
-        SortTarget::Key => a_key.cmp(b_key),
-        SortTarget::Version => a.revised().version.cmp(&b.revised().version),
-        SortTarget::Create => a.revised().created.cmp(&b.revised().created),
-        SortTarget::Mod => a.revised().modified.cmp(&b.revised().modified),
-        SortTarget::Value => a.versioned.value.cmp(&b.versioned.value),
-    };
-    let order = if request.sort_order() == SortOrder::Descend { order.reverse() } else { order };
-    order.then_with(|| a_key.cmp(b_key))
 }
 
 /// Returns the most keys in the response.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use raft_etcd::messages::{RangeRequest, RangeResponse, ResponseHeader};
 use raft_etcd::{Error, Keys};
 
-use super::range::{Found, cuts_before_sorting, fits, respond, wanted};
+use super::order::Found;
+use super::range::{cuts_before_sorting, fits, respond, wanted};
 use super::store::Record;
 use super::view::View;
 

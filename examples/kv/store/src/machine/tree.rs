@@ -69,6 +69,18 @@ impl<K, V> Tree<K, V> {
         }
     }
 
+    /// Returns the entry at the [`rank`](Tree::rank), usually in one descent.
+    pub(super) fn seek(&self, bytes: &[u8], before: impl Fn(&K) -> bool) -> Option<&(K, V)> {
+        let mut node = &*self.root;
+        loop {
+            let at = node.route(bytes, &before);
+            match &node.slots {
+                Slots::Branch(children) => node = &children[at].node,
+                Slots::Leaf(entries) => return entries.get(at).or_else(|| self.at(self.rank(bytes, before))),
+            }
+        }
+    }
+
     /// Returns the entry at a position.
     pub(super) fn at(&self, position: usize) -> Option<&(K, V)> {
         let (entries, at) = self.root.leaf(position);

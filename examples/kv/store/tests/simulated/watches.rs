@@ -79,7 +79,13 @@ impl Client {
                 (0..self.watches.len()).for_each(|id| self.on_progress(id, revision, truth));
             }
             Some(Step::Fetch(fetch)) => {
-                match view.events_within(fetch.revisions(), fetch.keys(), rng.u64(12..40), 9_000) {
+                match view.events_within(
+                    fetch.revisions(),
+                    fetch.keys(),
+                    fetch.prev_kv(),
+                    rng.u64(12..40),
+                    9_000,
+                ) {
                     Ok((events, up_to)) => {
                         let responses = fetch.responses(events, up_to);
                         hub.fetched(stream, &fetch, up_to, !responses.is_empty());

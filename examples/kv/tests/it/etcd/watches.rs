@@ -1,6 +1,6 @@
 //! Checks where watches start, and their periodic progress reports.
 
-use raft_etcd::messages::WatchCreateRequest;
+use raft_etcd::messages::{DeleteRangeRequest, DeleteRangeResponse, WatchCreateRequest};
 
 use super::calls::{revision, watch_from};
 use super::servers::Servers;
@@ -57,4 +57,33 @@ fn watches_that_share_events_get_their_own_in_order_whatever_their_size_and_pace
     }
     assert_eq!(late.revisions_up_to(all[0], all[41]), all);
     assert_eq!(narrow.revisions_up_to(all[0], all[41]), odd);
+}
+
+#[test]
+fn watches_of_the_same_keys_get_previous_values_only_if_they_ask() {
+    let servers = Servers::start(1, &[]);
+    let client = &servers.clients[0];
+    let open =
+        |prev_kv, start| (prev_kv, client.watch(&WatchCreateRequest { prev_kv, ..watch_from("k", start) }));
+    let mut watches = Vec::from([false, true, false].map(|prev_kv| open(prev_kv, 0)));
+    // These revisions fit into a batch, are built at once, and are built on another thread.
+    let keys: Vec<String> = (0..64).map(|n| format!("k{n:02}")).collect();
+    let (keys, sizes) = (keys.iter().map(String::as_str).collect::<Vec<_>>(), [1, 1_000, 20_000]);
+    let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+    let [first, ..] = sizes.map(|size| {
+        let created = client.create_all(&keys, &"v".repeat(size));
+        let _: DeleteRangeResponse = client.call("KV/DeleteRange", &delete).unwrap();
+        created
+    });
+    watches.extend([false, true].map(|prev_kv| open(prev_kv, first)));
+    for (prev_kv, mut watch) in watches {
+        let mut events = Vec::new();
+        while events.len() < 2 * sizes.len() * keys.len() {
+            events.extend(watch.next().unwrap().events);
+        }
+        let lengths =
+            events.into_iter().map(|it| (it.kv.unwrap().value.len(), it.prev_kv.map(|kv| kv.value.len())));
+        let expected = sizes.into_iter().flat_map(|size| [(size, None), (0, prev_kv.then_some(size))]);
+        assert!(lengths.eq(expected.flat_map(|event| vec![event; keys.len()])), "with prev_kv {prev_kv}");
+    }
 }

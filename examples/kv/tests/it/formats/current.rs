@@ -52,7 +52,7 @@ fn check(machine: &Machine, dir: &Path) {
     let Some(view) = machine.view() else { return };
     let key = Bytes::from("key-1");
     assert_eq!(view.leases()[&7].keys, BTreeSet::from([key.clone()]));
-    let mut events = view.events(view.compacted().max(1), Keys::new(&key, b"")).unwrap();
+    let mut events = view.events(view.compacted().max(1)..=i64::MAX, Keys::new(&key, b""), true).unwrap();
     let values = [events.next(), events.next()].map(|event| event.unwrap().kv.unwrap().value);
     assert_eq!((values, events.next()), (["an earlier value", "a value"].map(Bytes::from), None));
 }

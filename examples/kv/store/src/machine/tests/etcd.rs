@@ -170,7 +170,7 @@ fn an_event_has_the_value_before_the_revision() {
     at.set("old", "1").unwrap();
     let change = |key| [set(key), delete(key, "", false)].map(|request| nested(vec![request]));
     at.write(txn([change("old"), change("new")].concat())).unwrap();
-    let events = at.view().events(3, Keys::ALL).unwrap();
+    let events = at.view().events(3..=i64::MAX, Keys::ALL, true).unwrap();
     let seen: Vec<_> =
         events.map(|event| (event.r#type, event.kv.unwrap().key, event.prev_kv.map(|kv| kv.value))).collect();
     let (old, new, before) = (bytes("old"), bytes("new"), Some(bytes("1")));
@@ -238,7 +238,7 @@ fn the_history_is_limited_in_size_and_the_same_after_a_restore() {
     }
     let first = at.view().compacted();
     assert!(first > 1_500, "{first}");
-    assert_eq!(at.view().events(first, Keys::ALL).unwrap().count(), 2_002 - first as usize);
+    assert_eq!(at.view().events(first..=i64::MAX, Keys::ALL, true).unwrap().count(), 2_002 - first as usize);
     let before = RangeRequest { revision: first - 1, ..all() };
     assert_eq!(at.view().range(&before), Err(Error::COMPACTED));
     assert_eq!(at.view().range(&RangeRequest { revision: first, ..all() }).unwrap().count, 7);

@@ -331,6 +331,7 @@ impl Model {
         for (revision, state) in self.past.range(self.compacted..) {
             let found = view.range(&RangeRequest { revision: *revision, ..all.clone() }).unwrap();
             assert_eq!(found.kvs, state.values().cloned().collect::<Vec<_>>());
+            assert_eq!(found.count, state.len() as i64);
             for key in KEYS.map(bytes) {
                 let request =
                     RangeRequest { key: key.clone(), revision: *revision, ..RangeRequest::default() };
@@ -338,7 +339,7 @@ impl Model {
             }
         }
         for from in [1, self.compacted, (self.compacted + self.revision()) / 2, self.revision()] {
-            let Ok(found) = view.events(from, Keys::new(b"a", b"b")) else {
+            let Ok(found) = view.events(from..=i64::MAX, Keys::new(b"a", b"b"), true) else {
                 assert!(from < self.compacted);
                 continue;
             };
@@ -381,13 +382,16 @@ impl Model {
         let from = random.rng.i64(self.compacted..=self.revision() + 1);
         let to = random.rng.i64(from..=self.revision() + 1);
         let mut expected = self.events(from, keys);
-        assert_eq!(view.events(from, keys).unwrap().collect::<Vec<_>>(), expected);
+        expected.retain(|event| revision_of(event) <= to);
+        let prev_kv = random.rng.bool();
+        expected.iter_mut().filter(|_| !prev_kv).for_each(|event| event.prev_kv = None);
+        assert_eq!(view.events(from..=to, keys, prev_kv).unwrap().collect::<Vec<_>>(), expected);
         let all = self.events(from, Keys::ALL);
         let changed = all.iter().map(|event| (revision_of(event), &event.kv.as_ref().unwrap().key));
         assert!(view.changed_keys(from).unwrap().eq(changed));
 
         let (most, bytes) = (random.rng.u64(..30), random.rng.usize(..3_000));
-        let (events, complete) = view.events_within(from..=to, keys, most, bytes).unwrap();
+        let (events, complete) = view.events_within(from..=to, keys, prev_kv, most, bytes).unwrap();
         assert!((from - 1..=to.min(self.revision())).contains(&complete));
         assert!(events.len() as u64 <= most);
         assert!(most < 20 || bytes < 2_500 || complete >= from.min(self.revision()), "no progress");

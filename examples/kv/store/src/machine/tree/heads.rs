@@ -40,12 +40,13 @@ impl Heads {
     /// Returns the positions of the keys that have the same head as this one. Earlier keys are lower, and
     /// later keys are higher.
     pub(super) fn ties(&self, key: &[u8]) -> Range<usize> {
-        let (head, mut ties) = (self.head(key), 0..0);
+        // Counters as narrow as the heads let the compiler compare several at once.
+        let (head, mut lower, mut higher) = (self.head(key), 0_u32, 0_u32);
         for other in &self.heads[..self.len] {
-            ties.start += usize::from(*other < head);
-            ties.end += usize::from(*other <= head);
+            lower += u32::from(*other < head);
+            higher += u32::from(*other > head);
         }
-        ties
+        lower as usize..self.len - higher as usize
     }
 
     /// Adds the head of a key at a position.

@@ -121,6 +121,8 @@ fn the_tree_and_its_clones_behave_like_ordered_maps() {
                 }
             }
             if step % 100 == 0 {
+                let next = tree.seek(&key.0, |other| *other < key).map(|(next, _)| next);
+                assert_eq!(next, map.range(&key..).next().map(|(next, _)| next));
                 assert_eq!(tree.rank(&key.0, |other| *other < key), map.range(..key).count());
                 deepest = deepest.max(check(&tree, &map, rng));
             }

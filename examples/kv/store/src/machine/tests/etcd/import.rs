@@ -68,7 +68,7 @@ fn steps_may_be_repeated_and_reordered_and_show_nothing_before_the_last() {
     assert_eq!(at.step(1, &steps[4]), Ok(Some(1_000)));
     assert_eq!(at.kvs(), [kv("a", "1", 0), kv("b", "2", 7)]);
     assert_eq!((at.view().revision(), at.view().compacted(), at.0.staged()), (1_000, 1_000, None));
-    assert_eq!(at.view().events(999, Keys::ALL).err(), Some(Error::COMPACTED));
+    assert_eq!(at.view().events(999..=i64::MAX, Keys::ALL, true).err(), Some(Error::COMPACTED));
 
     at.set("a", "later").unwrap();
     assert!(steps.iter().all(|step| at.step(1, step) == Ok(Some(1_000))));

@@ -52,7 +52,7 @@ fn around(requests: Vec<Request>) -> Write {
 /// Returns everything that later commands and reads depend on.
 fn state(at: &At) -> impl PartialEq + use<> {
     let view = at.view();
-    let events: Vec<_> = view.events(view.compacted(), Keys::ALL).unwrap().collect();
+    let events: Vec<_> = view.events(view.compacted()..=i64::MAX, Keys::ALL, true).unwrap().collect();
     (view.range(&all()), events, view.sizes(), view.leases().clone(), at.0.len(), *at.0.subscribe().borrow())
 }
 

@@ -54,6 +54,42 @@ fn a_page_visits_only_its_keys_and_the_fewest_changes() {
 }
 
 #[test]
+fn an_old_range_visits_few_changes_of_keys_that_change_often() {
+    let mut at = filled(64);
+    let revision = at.view().revision();
+    let old = RangeRequest { revision, ..all() };
+    let expected = at.view().range(&all()).unwrap().kvs;
+    let visits = |at: &At| {
+        assert_eq!(at.view().range(&old).unwrap().kvs, expected);
+        at.view().range_cost(&old, u64::MAX).unwrap().unwrap().keys
+    };
+    for rounds in [10, 100] {
+        for _ in 0..rounds {
+            at.write(txn((0..64).map(|n| set(&key(n))).collect())).unwrap();
+        }
+        assert_eq!(visits(&at), 4 * 64);
+    }
+    at.write(Write::DeleteRange(delete_all())).unwrap();
+    assert_eq!(visits(&at), 3 * 64);
+
+    // Seeking doesn't pay for keys that were only created and deleted, so it is given up.
+    let mut at = filled(2_048);
+    at.write(Write::DeleteRange(delete_all())).unwrap();
+    let changes = 2 * 2_048 - 64;
+    assert!((changes..changes * 5 / 4).contains(&visits(&at)));
+}
+
+#[test]
+fn a_watch_pays_only_for_the_values_that_it_wants() {
+    let mut at = At(Machine::new(), 0);
+    at.set("a", &"v".repeat(10_000)).unwrap();
+    at.set("a", "").unwrap();
+    let now = at.view().revision();
+    let count = |prev_kv| at.view().events_within(now..=now, Keys::ALL, prev_kv, 9, 1_000).unwrap().0.len();
+    assert_eq!([false, true].map(count), [1, 0]);
+}
+
+#[test]
 fn the_cost_covers_the_response_and_little_more() {
     let mut at = filled(64);
     let revision = at.view().revision() + 64;
@@ -88,7 +124,7 @@ fn a_watch_does_not_visit_the_changes_of_other_keys() {
     at.write(Write::DeleteRange(delete_all())).unwrap();
     let now = at.view().revision();
     let within = |from, keys, bytes| {
-        let (events, complete) = at.view().events_within(from..=i64::MAX, keys, 100, bytes).unwrap();
+        let (events, complete) = at.view().events_within(from..=i64::MAX, keys, true, 100, bytes).unwrap();
         (events.len(), complete)
     };
     assert_eq!(within(1, Keys::new(b"a", b""), 1_000), (1, now));
@@ -102,7 +138,8 @@ fn a_watch_does_not_visit_the_changes_of_other_keys() {
 
     // A watch of one key spends its limit only on that key's changes.
     at.set("a", "").unwrap();
-    let (events, complete) = at.view().events_within(1..=i64::MAX, Keys::new(b"a", b""), 1, 1_000).unwrap();
+    let (events, complete) =
+        at.view().events_within(1..=i64::MAX, Keys::new(b"a", b""), true, 1, 1_000).unwrap();
     assert_eq!((events.len(), complete), (1, now));
 }
 
