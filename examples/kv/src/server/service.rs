@@ -7,6 +7,7 @@
 //! * [`pages`]: reads of any number of keys, and their checksum
 //! * [`leases`]: their remaining time, and the leader's clock
 //! * [`renewals`]: renewals of leases, which a slow follower passes to the leader
+//! * [`pacing`]: the time at which waiting renewals are written together
 //! * [`claims`]: the keys of calls that wait for a lock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
@@ -22,6 +23,7 @@ mod keys;
 mod leases;
 mod memory;
 mod metrics;
+mod pacing;
 mod pages;
 mod renewals;
 mod replicated;
@@ -39,6 +41,7 @@ pub(super) use capacity::growth_of_put;
 pub(super) use counters::Counted;
 pub(super) use memory::Charged;
 pub(super) use metrics::METRICS_TYPE;
+pub(super) use renewals::MAX_RENEWALS;
 pub(super) use replicated::AGAIN;
 pub(super) use state::{Service, Settings, Sink, Sizes, by_deadline};
 pub(super) use watches::WatchStream;
@@ -48,13 +51,14 @@ impl Service {
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
         self.measure_memory();
-        let [a, b, c, d, e, f] = [(); 6].map(|()| self.clone());
+        let [a, b, c, d, e, f, g] = [(); 7].map(|()| self.clone());
         spawn(async move { a.watch_space().await });
         spawn(async move { b.run_lease_clock().await });
         spawn(async move { c.dispatch_changes().await });
         spawn(async move { d.publish_urls().await });
         spawn(async move { e.remove_orphans().await });
         spawn(async move { f.forward_renewals().await });
+        spawn(async move { g.write_renewals().await });
         spawn(self.clone().serve_renewals());
     }
 }

@@ -11,10 +11,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::api::{Api, decode};
 use super::outlet::{Outlet, PART, encode, weight};
-use crate::server::service::{Charged, Sink, WatchStream};
+use crate::server::service::{Charged, MAX_RENEWALS, Sink, WatchStream};
 
-/// The maximum number of renewals in one write, and the number in flight from which no further write begins.
-const RENEWALS: usize = 8_192;
 /// The time for which the renewals of a stream wait for its previous write.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of responses to renewals that are encoded together.
@@ -68,12 +66,15 @@ pub(super) async fn watch(api: &Arc<Api>, mut requests: Requests, outlet: &Outle
 pub(super) async fn keep_alive(api: &Api, requests: Requests, outlet: &Outlet) -> Result<(), Error> {
     let mut waiting = Waiting { requests, ids: Vec::new(), end: None };
     let (mut writes, mut in_flight, mut next_write) = (FuturesOrdered::new(), 0, Instant::now());
+    let mut last_response = Instant::now();
     loop {
-        let may_write = !waiting.ids.is_empty() && in_flight < RENEWALS;
+        let may_write = !waiting.ids.is_empty() && in_flight < MAX_RENEWALS;
         if may_write && (writes.is_empty() || Instant::now() >= next_write) {
             let ids = std::mem::take(&mut waiting.ids);
             (in_flight, next_write) = (in_flight + ids.len(), Instant::now() + WRITE_INTERVAL);
-            writes.push_back(async move { api.service.renew(&ids).await.map(|renewed| (ids, renewed)) });
+            let idle = if writes.is_empty() { last_response.elapsed() } else { Duration::ZERO };
+            writes
+                .push_back(async move { api.service.renew(&ids, idle).await.map(|renewed| (ids, renewed)) });
             continue;
         }
         if writes.is_empty()
@@ -86,8 +87,9 @@ pub(super) async fn keep_alive(api: &Api, requests: Requests, outlet: &Outlet) -
                 let (ids, (revision, ttls)) = written?;
                 in_flight -= ids.len();
                 confirm(api, &ids, revision, &ttls, outlet).await?;
+                last_response = Instant::now();
             }
-            () = waiting.read(), if waiting.end.is_none() && waiting.ids.len() < RENEWALS => {}
+            () = waiting.read(), if waiting.end.is_none() && waiting.ids.len() < MAX_RENEWALS => {}
             () = sleep_until(next_write), if may_write => {}
         }
     }

@@ -1,5 +1,7 @@
 //! Renews leases, also on a follower that has fallen behind.
 //!
+//! The renewals of all streams share writes, at the times that [`pacing`](super::pacing) decides.
+//!
 //! A renewal is a write, so a node knows its result only after it has applied all earlier entries. If that
 //! takes long, a follower also asks the leader to write the renewal, and returns the first result. Both are
 //! results of a committed entry, and a second renewal can only lengthen a lease. Neither way is enough alone,
@@ -11,33 +13,104 @@
 //! ```
 
 use std::collections::VecDeque;
-use std::iter::once;
+use std::iter::{from_fn, once};
 use std::pin::pin;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use raft_host::{Host, WriteError, WriteOptions};
 use raft_kv::command::leases::{LeaseCommand, SINCE};
 use raft_kv::machine::{Answer, Replica};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::state::{Overdue, Service};
+use super::state::{Renewal, Service, Unwritten};
 use crate::server::error::Error;
 use crate::task::spawn;
 
+/// The maximum number of leases in one write.
+pub(in crate::server) const MAX_RENEWALS: usize = 8_192;
 /// The time for which a follower waits for its own result before it asks the leader.
 const OWN_TIMEOUT: Duration = Duration::from_millis(200);
 /// The pause between two calls. All streams share a call, so a slow cluster gets few additional writes.
 const CALL_INTERVAL: Duration = Duration::from_millis(50);
-/// The number of leases from which a call takes no further ones. It keeps a call below raft-host's limit.
+/// The maximum number of leases in one call. It keeps a call below raft-host's limit.
 const MAX_CALL: usize = 1 << 16;
 
 impl Service {
     /// Gives leases their full time again, all in one write. Returns a revision at which they existed, and
     /// the time of each in seconds, or 0 if it doesn't exist. This node may not have that revision yet.
-    pub(in crate::server) async fn renew(&self, ids: &[i64]) -> Result<(i64, Vec<i64>), Error> {
+    ///
+    /// `idle` is the time for which the client has awaited no renewal before this one.
+    pub(in crate::server) async fn renew(
+        &self,
+        ids: &[i64],
+        idle: Duration,
+    ) -> Result<(i64, Vec<i64>), Error> {
+        let left = self.local(|machine| ids.iter().filter_map(|id| machine.time_left(*id)).min());
+        // The store may be busy for long.
+        let left = left.now_or_never().and_then(|left| left.ok()?);
+        let (answer, answered) = oneshot::channel();
+        {
+            let Unwritten { renewals, pacing } = &mut *self.unwritten();
+            let before = pacing.due();
+            renewals.push_back(Renewal { ids: ids.to_vec(), answer });
+            pacing.on_renewal(Instant::now(), idle, left);
+            if pacing.due() != before {
+                self.rescheduled.notify_one();
+            }
+        }
+        answered.await.map_err(|_| raft_etcd::Error::STOPPED)?
+    }
+
+    fn unwritten(&self) -> MutexGuard<'_, Unwritten> {
+        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes the renewals of all streams when they are due.
+    pub(super) async fn write_renewals(&self) {
+        let mut writes = FuturesUnordered::new();
+        loop {
+            let due = {
+                let (Unwritten { renewals, pacing }, now) = (&mut *self.unwritten(), Instant::now());
+                if pacing.due().is_some_and(|due| due <= now) {
+                    let batches: Vec<_> = batches(renewals, MAX_RENEWALS).collect();
+                    pacing.on_write(now, batches.iter().map(Vec::len).sum());
+                    writes.extend(batches.into_iter().map(|batch| self.write_batch(batch)));
+                }
+                pacing.due()
+            };
+            tokio::select! {
+                Some(()) = writes.next() => {}
+                () = self.rescheduled.notified() => {}
+                Some(()) = OptionFuture::from(due.map(sleep_until)) => {}
+            }
+        }
+    }
+
+    /// Writes renewals and passes on the result, unless all their streams end before that.
+    async fn write_batch(&self, mut batch: Vec<Renewal>) {
+        let ids = ids_of(&batch);
+        let abandoned = async {
+            for renewal in &mut batch {
+                renewal.answer.closed().await;
+            }
+        };
+        let result = tokio::select! {
+            result = self.write_now(&ids) => Some(result),
+            () = abandoned => None,
+        };
+        self.unwritten().pacing.on_written(Instant::now(), batch.len());
+        if let Some(result) = result {
+            answer(batch, &result);
+        }
+    }
+
+    async fn write_now(&self, ids: &[i64]) -> Result<(i64, Vec<i64>), Error> {
         let deadline = self.deadline();
         self.await_version(SINCE, deadline).await?;
         let mut on_leader = pin!(self.renew_on_leader(ids));
@@ -76,28 +149,27 @@ impl Service {
                 continue;
             }
             let (answer, answered) = oneshot::channel();
-            self.overdue().push_back(Overdue { ids: ids.to_vec(), answer });
+            self.overdue().push_back(Renewal { ids: ids.to_vec(), answer });
             self.has_overdue.notify_one();
-            if let Ok(renewed) = answered.await {
+            if let Ok(Ok(renewed)) = answered.await {
                 return renewed;
             }
         }
     }
 
-    fn overdue(&self) -> MutexGuard<'_, VecDeque<Overdue>> {
+    fn overdue(&self) -> MutexGuard<'_, VecDeque<Renewal>> {
         self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends the overdue renewals of all streams to the leader, without waiting for earlier calls.
     pub(super) async fn forward_renewals(&self) {
         loop {
-            let batch = next_batch(&mut self.overdue());
-            if batch.is_empty() {
+            let Some(batch) = batches(&mut self.overdue(), MAX_CALL).next() else {
                 self.has_overdue.notified().await;
-            } else {
-                spawn(call_leader(self.node.clone(), batch));
-                sleep(CALL_INTERVAL).await;
-            }
+                continue;
+            };
+            spawn(call_leader(self.node.clone(), batch));
+            sleep(CALL_INTERVAL).await;
         }
     }
 
@@ -125,22 +197,38 @@ fn options(deadline: Instant) -> WriteOptions {
     WriteOptions::new().deadline(deadline).idempotent(true).urgent(true)
 }
 
-/// Takes the renewals for one call, and drops those that have ended meanwhile.
-fn next_batch(overdue: &mut VecDeque<Overdue>) -> Vec<Overdue> {
-    overdue.retain(|renewal| !renewal.answer.is_closed());
-    let (mut leases, mut batch) = (0, Vec::new());
-    while leases < MAX_CALL
-        && let Some(renewal) = overdue.pop_front()
-    {
-        leases += renewal.ids.len();
-        batch.push(renewal);
+/// Takes renewals in batches of at most `most` leases, and drops those that have ended meanwhile. A larger
+/// renewal is a batch of its own.
+fn batches(waiting: &mut VecDeque<Renewal>, most: usize) -> impl Iterator<Item = Vec<Renewal>> {
+    waiting.retain(|renewal| !renewal.answer.is_closed());
+    from_fn(move || {
+        let mut leases = 0;
+        let fitting = waiting.iter().take_while(|renewal| {
+            leases += renewal.ids.len();
+            leases <= most
+        });
+        let count = fitting.count().max(1);
+        (count <= waiting.len()).then(|| waiting.drain(..count).collect())
+    })
+}
+
+fn ids_of(batch: &[Renewal]) -> Vec<i64> {
+    batch.iter().flat_map(|renewal| &renewal.ids).copied().collect()
+}
+
+/// Passes each renewal its part of the result for all their leases.
+fn answer(batch: Vec<Renewal>, result: &Result<(i64, Vec<i64>), Error>) {
+    let mut result = result.as_ref().map(|(revision, ttls)| (*revision, ttls.iter().copied()));
+    for Renewal { ids, answer } in batch {
+        let part = result.as_mut().map(|(revision, ttls)| (*revision, ttls.take(ids.len()).collect()));
+        // Fails if the renewal has ended meanwhile.
+        let _ = answer.send(part.map_err(|error| error.clone()));
     }
-    batch
 }
 
 /// Makes one call for these renewals. Drops them if it fails, or if another leader could answer sooner.
-async fn call_leader(node: Host<Replica>, batch: Vec<Overdue>) {
-    let ids: Vec<i64> = batch.iter().flat_map(|renewal| &renewal.ids).copied().collect();
+async fn call_leader(node: Host<Replica>, batch: Vec<Renewal>) {
+    let ids = ids_of(&batch);
     let (expected, term) = (8 * (1 + ids.len()), node.view().term);
     let mut events = node.events().without_progress();
     let replaced = async { while events.next().await.is_some() && node.view().term == term {} };
@@ -150,9 +238,6 @@ async fn call_leader(node: Host<Replica>, batch: Vec<Overdue>) {
     };
     let Some(mut reply) = reply.filter(|reply| reply.len() == expected) else { return };
     let revision = reply.get_i64_le();
-    for Overdue { ids, answer } in batch {
-        let ttls = ids.iter().map(|_| reply.get_i64_le()).collect();
-        // This node may have applied the renewal meanwhile.
-        let _ = answer.send((revision, ttls));
-    }
+    let ttls = reply.chunks_exact(8).map(|mut ttl| ttl.get_i64_le()).collect();
+    answer(batch, &Ok((revision, ttls)));
 }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::capacity::{Gate, Usage};
 use super::memory::{Charged, Memory};
+use super::pacing::Pacing;
 use crate::access::{Denied, Identity, Right};
 use crate::server::budget::Budget;
 use crate::server::credentials::Credentials;
@@ -89,11 +90,18 @@ pub(in crate::server) trait Sink: Send + Sync {
     fn send(&self, responses: Vec<WatchResponse>);
 }
 
-/// A renewal of leases that this follower hasn't applied in time.
-pub(super) struct Overdue {
+/// A renewal of leases that waits to share a write, or a call to the leader, with others.
+pub(super) struct Renewal {
     pub(super) ids: Vec<i64>,
-    /// Receives the leader's result.
-    pub(super) answer: oneshot::Sender<(i64, Vec<i64>)>,
+    /// Receives the revision, and the time of each lease.
+    pub(super) answer: oneshot::Sender<Result<(i64, Vec<i64>), Error>>,
+}
+
+/// The renewals for the next write.
+#[derive(Default)]
+pub(super) struct Unwritten {
+    pub(super) renewals: VecDeque<Renewal>,
+    pub(super) pacing: Pacing,
 }
 
 /// The figures about the store that monitoring shows.
@@ -137,8 +145,11 @@ pub(in crate::server) struct Service {
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
+    /// The renewals for the next write, and the notice that its time has changed.
+    pub(super) unwritten: Mutex<Unwritten>,
+    pub(super) rescheduled: Notify,
     /// The renewals for the next call to the leader, and the notice that there are some.
-    pub(super) overdue: Mutex<VecDeque<Overdue>>,
+    pub(super) overdue: Mutex<VecDeque<Renewal>>,
     pub(super) has_overdue: Notify,
 }
 
@@ -160,6 +171,8 @@ impl Service {
             gate: Mutex::default(),
             watches: Mutex::default(),
             opened: Notify::new(),
+            unwritten: Mutex::default(),
+            rescheduled: Notify::new(),
             overdue: Mutex::default(),
             has_overdue: Notify::new(),
             waiters: watch::Sender::new(()),

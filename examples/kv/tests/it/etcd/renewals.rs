@@ -1,6 +1,6 @@
 //! Checks that renewals get through while nodes are slow.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_etcd::messages::LeaseKeepAliveRequest;
 
@@ -61,4 +61,25 @@ fn renewals_do_not_wait_for_earlier_ones_and_are_confirmed_only_once_committed()
     assert!(stream.next_within(Duration::from_millis(300)).is_none(), "nothing is committed");
     cluster.nodes[1].resume();
     assert_eq!([(); 5].map(|()| stream.next().unwrap().ttl), [601, 602, 0, 601, 602]);
+}
+
+#[test]
+fn the_renewals_of_many_streams_share_writes_and_get_their_own_results() {
+    const STREAMS: i64 = 40;
+    let (mut cluster, clients) = start(2);
+    (3..=STREAMS).filter(|id| id % 4 != 0).for_each(|id| clients[0].grant(id, 600 + id));
+    let mut streams: Vec<_> = (1..=STREAMS).map(|id| (id, clients[0].keep_alive(id).0)).collect();
+    // Without a commit, each write stays in flight.
+    cluster.nodes[1].pause();
+    let (before, start) = (last_index(&cluster.nodes[0]), Instant::now());
+    streams.iter().for_each(|(id, stream)| stream.send(LeaseKeepAliveRequest { id: *id }));
+    wait_until("a renewal is in the log", || last_index(&cluster.nodes[0]) > before);
+    cluster.nodes[1].resume();
+    for (id, stream) in &mut streams {
+        let response = stream.next().unwrap();
+        assert_eq!((response.id, response.ttl), (*id, if *id % 4 == 0 { 0 } else { 600 + *id }));
+    }
+    // Overlapping writes begin 50 ms apart, so a stalled machine may have made one for each stream.
+    let (writes, time) = (last_index(&cluster.nodes[0]) - before, start.elapsed());
+    assert!(u128::from(writes) <= 10 + time.as_millis() / 50, "{writes} writes in {time:?}");
 }
