@@ -34,7 +34,7 @@ type footprint struct {
 func grow(ctx context.Context, o options, s server) (footprints []footprint, err error) {
 	err = withSetup(ctx, o, s, stages[0], func(ctx context.Context, setup setup) error {
 		for _, stage := range stages {
-			if _, err := measure(ctx, o, setup.cluster, setup.senders(stage), stage.requests); err != nil {
+			if _, err := measure(ctx, o, setup.cluster, setup.senders(stage), stage); err != nil {
 				return err
 			}
 			resident, err1 := setup.cluster.largest("VmRSS")

@@ -51,11 +51,14 @@ func (s setup) senders(r row) []request {
 // run measures a row on a new cluster.
 func run(ctx context.Context, o options, s server, r row) (figures result, err error) {
 	err = withSetup(ctx, o, s, r, func(ctx context.Context, setup setup) (err error) {
+		if err := r.stored.write(ctx, setup.clients[0]); err != nil {
+			return err
+		}
 		senders, idle := setup.senders(r), setup.watches
 		if r.watches.shared {
 			senders[0], idle = awaitEvents(senders[0], setup.watches), nil
 		}
-		if figures, err = measure(ctx, o, setup.cluster, senders, r.requests); err != nil {
+		if figures, err = measure(ctx, o, setup.cluster, senders, r); err != nil {
 			return err
 		}
 		return checkIdle(idle)
@@ -147,9 +150,12 @@ func sleep(ctx context.Context, duration time.Duration) error {
 	}
 }
 
-// measure runs the clients. It measures this number of requests of each, or if that is 0, the time after the
-// warm-up.
-func measure(ctx context.Context, o options, c *cluster, senders []request, requests int) (result, error) {
+// measure runs the clients. It measures the row's number of requests of each, or if that is 0, the time after
+// the warm-up.
+func measure(ctx context.Context, o options, c *cluster, senders []request, r row) (result, error) {
+	requests := r.requests
+	// The warm-up includes each client's first request.
+	o.warmUp += r.interval
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	before, err := sampleAfter(ctx, 0, c)
@@ -162,12 +168,18 @@ func measure(ctx context.Context, o options, c *cluster, senders []request, requ
 	latencies := make([][]time.Duration, len(senders))
 	for index := range latencies {
 		running.Add(1)
-		go func(send request, latencies *[]time.Duration) {
+		go func(index int, send request, latencies *[]time.Duration) {
 			defer running.Done()
 			// Without a context for each client, all requests would contend for the lock of one.
 			ctx, stop := context.WithCancel(ctx)
 			defer stop()
+			// Clients with an interval are spread evenly over it.
+			next := before.time.Add(r.interval * time.Duration(index) / time.Duration(len(senders)))
 			for requests == 0 || len(*latencies) < requests {
+				if r.interval > 0 && sleep(ctx, time.Until(next)) != nil {
+					return
+				}
+				next = next.Add(r.interval)
 				sent := time.Now()
 				if err := send(ctx); err != nil {
 					cancel(err)
@@ -177,7 +189,7 @@ func measure(ctx context.Context, o options, c *cluster, senders []request, requ
 					*latencies = append(*latencies, time.Since(sent))
 				}
 			}
-		}(senders[index], &latencies[index])
+		}(index, senders[index], &latencies[index])
 	}
 
 	if requests > 0 {

@@ -50,7 +50,7 @@ func (o options) storedKeys() int {
 	return keyCount
 }
 
-func comparer(kv clientv3.KV, index int) request {
+func comparer(kv *clientv3.Client, index int) request {
 	all := make([]clientv3.Cmp, comparisons)
 	for i := range all {
 		all[i] = clientv3.Compare(clientv3.Version("/keys/"), ">", 0).WithPrefix()

@@ -145,8 +145,8 @@ func runInRegions(ctx context.Context, o options, s server) (_ []float64, err er
 	figures, errs := make([]float64, 2*nodeCount), make(chan error, 2*nodeCount)
 	for column := range figures {
 		go func(column int) {
-			newClient := []func(clientv3.KV, int) request{putter, reader}[column/nodeCount]
-			result, err := measure(ctx, o, &c, []request{newClient(clients[column%nodeCount], column)}, 0)
+			newClient := []func(*clientv3.Client, int) request{putter, reader}[column/nodeCount]
+			result, err := measure(ctx, o, &c, []request{newClient(clients[column%nodeCount], column)}, row{})
 			figures[column] = result.p50
 			errs <- err
 		}(column)

@@ -55,6 +55,14 @@ var targets = []struct {
 	{"fan1000", serverCPU, 0.5},
 	{"memput", memory, 1},
 	{"memcas", memory, 1},
+	{"old100", serverCPU, 0.5},
+	{"old10", serverCPU, 0.5},
+	{"replayhot", serverCPU, 0.5},
+	{"replaywide", serverCPU, 0.5},
+	{"sort", serverCPU, 0.67},
+	{"renew150", serverCPU, 1},
+	{"renew3", serverCPU, 1},
+	{"renew64", serverCPU, 0.67},
 }
 
 // values returns a figure for each round.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -29,9 +30,12 @@ type row struct {
 	clients int
 	// The number of requests of each client, or 0 if the run lasts a fixed time.
 	requests int
+	// The time between the starts of a client's requests, or 0 if each follows the last response at once.
+	interval time.Duration
+	stored   stored
 	watches  watches
 	// newClient returns the requests of the client with this index.
-	newClient func(kv clientv3.KV, index int) request
+	newClient func(kv *clientv3.Client, index int) request
 }
 
 // watches describes the watches of a row.
@@ -42,17 +46,37 @@ type watches struct {
 }
 
 var rows = []row{
-	{"put512", "puts, 512 clients", 512, 0, watches{}, putter},
-	{"put64", "puts, 64 clients", 64, 0, watches{}, putter},
-	{"cas64", "compare-and-swap with 2 KB, 64 clients", 64, 0, watches{}, swapper},
-	{"read64", "linearizable reads, 64 clients", 64, 0, watches{}, reader},
-	{"put1", "puts, one client", 1, 0, watches{}, putter},
-	{"read1", "linearizable reads, one client", 1, 0, watches{}, reader},
-	{"watches", "puts beside 600 streams with 6,000 watches, 64 clients", 64, 0, watches{600, 10, false}, putter},
-	{"fan10", "puts of a key with 1,000 watches on 10 streams", 1, 0, watches{10, 100, true}, publisher},
-	{"fan1000", "puts of a key with 1,000 watches on 1,000 streams", 1, 0, watches{1000, 1, true}, publisher},
-	{"memput", "64,000 puts, 512 clients", 512, 125, watches{}, putter},
-	{"memcas", "16,000 compare-and-swaps with 2 KB, 64 clients", 64, 250, watches{}, swapper},
+	{name: "put512", title: "puts, 512 clients", clients: 512, newClient: putter},
+	{name: "put64", title: "puts, 64 clients", clients: 64, newClient: putter},
+	{name: "cas64", title: "compare-and-swap with 2 KB, 64 clients", clients: 64, newClient: swapper},
+	{name: "read64", title: "linearizable reads, 64 clients", clients: 64, newClient: reader},
+	{name: "put1", title: "puts, one client", clients: 1, newClient: putter},
+	{name: "read1", title: "linearizable reads, one client", clients: 1, newClient: reader},
+	{name: "watches", title: "puts beside 600 streams with 6,000 watches, 64 clients", clients: 64,
+		watches: watches{600, 10, false}, newClient: putter},
+	{name: "fan10", title: "puts of a key with 1,000 watches on 10 streams", clients: 1,
+		watches: watches{10, 100, true}, newClient: publisher},
+	{name: "fan1000", title: "puts of a key with 1,000 watches on 1,000 streams", clients: 1,
+		watches: watches{1000, 1, true}, newClient: publisher},
+	{name: "memput", title: "64,000 puts, 512 clients", clients: 512, requests: 125, newClient: putter},
+	{name: "memcas", title: "16,000 compare-and-swaps with 2 KB, 64 clients", clients: 64, requests: 250,
+		newClient: swapper},
+	{name: "old100", title: "ranges at an old revision, 100 keys with 100,000 changes", clients: 1,
+		stored: hotKeys, newClient: oldReader(100)},
+	{name: "old10", title: "ranges at an old revision, 10 of these keys", clients: 1,
+		stored: hotKeys, newClient: oldReader(10)},
+	{name: "replayhot", title: "replays of 1,000 transactions with 100 puts, 100 keys", clients: 1, requests: 9,
+		stored: hotKeys, newClient: replayer},
+	{name: "replaywide", title: "replays of 1,000 transactions with 100 puts, 300,000 keys", clients: 1,
+		requests: 9, stored: manyKeys, newClient: replayer},
+	{name: "sort", title: "ranges of 300,000 keys, sorted by value", clients: 1, requests: 6,
+		stored: manyKeys, newClient: sorter},
+	{name: "renew150", title: "renewals, 150 clients once a second", clients: 150, interval: time.Second,
+		newClient: renewer},
+	{name: "renew3", title: "renewals, 3 clients 50 times a second", clients: 3, interval: time.Second / 50,
+		newClient: renewer},
+	{name: "renew64", title: "renewals, 64 clients", clients: 64, newClient: renewer},
+	{name: "renew1", title: "renewals, one client", clients: 1, newClient: renewer},
 }
 
 var keys = func() (keys [keyCount]string) {
@@ -68,7 +92,7 @@ func randomValue(size int) string {
 	return string(value)
 }
 
-func putter(kv clientv3.KV, index int) request {
+func putter(kv *clientv3.Client, index int) request {
 	value := randomValue(valueSize)
 	return func(ctx context.Context) error {
 		index = (index + 7) % keyCount
@@ -77,7 +101,7 @@ func putter(kv clientv3.KV, index int) request {
 	}
 }
 
-func publisher(kv clientv3.KV, _ int) request {
+func publisher(kv *clientv3.Client, _ int) request {
 	value := randomValue(valueSize)
 	return func(ctx context.Context) error {
 		_, err := kv.Put(ctx, sharedKey, value)
@@ -107,7 +131,7 @@ func awaitEvents(send request, watches []clientv3.WatchChan) request {
 	}
 }
 
-func reader(kv clientv3.KV, index int) request {
+func reader(kv *clientv3.Client, index int) request {
 	return func(ctx context.Context) error {
 		index = (index + 7) % keyCount
 		response, err := kv.Get(ctx, keys[index])
@@ -119,7 +143,7 @@ func reader(kv clientv3.KV, index int) request {
 }
 
 // swapper updates an object of its own with the transaction that Kubernetes' API server sends.
-func swapper(kv clientv3.KV, index int) request {
+func swapper(kv *clientv3.Client, index int) request {
 	key, value := fmt.Sprintf("/registry/pods/default/pod-%d", index), randomValue(objectSize)
 	var revision int64
 	return func(ctx context.Context) error {
