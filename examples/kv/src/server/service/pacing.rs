@@ -43,8 +43,8 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Notes a renewal whose client has awaited no other for the time `idle`. `left` is the least time that one
-    /// of its leases had left at the last tick, if that is known.
+    /// Notes a renewal whose client has awaited no other for the time `idle`. `left` is the least time that
+    /// one of its leases had left at the last tick, if that is known.
     pub(super) fn on_renewal(&mut self, now: Instant, idle: Duration, left: Option<Duration>) {
         let is_patient = idle >= MIN_IDLE && left.is_some_and(|left| left > NEAR_END);
         let periodic = self.last_write.filter(|_| is_patient).map_or(now, |last| last + WRITE_INTERVAL);
@@ -95,7 +95,8 @@ mod tests {
         wait: u32,
     }
 
-    /// Runs clients for ten seconds. Each pauses for its number of ms after a response. A write takes `write` ms.
+    /// Runs clients for ten seconds. Each pauses for its number of ms after a response. A write takes `write`
+    /// ms.
     fn run(pauses: &[u32], write: u32, left: Option<Duration>) -> Run {
         let (start, mut pacing) = (Instant::now(), Pacing::default());
         let mut run = Run { renewals: 0, writes: 0, wait: 0 };

@@ -294,7 +294,8 @@ impl<'a> WatchStream<'a> {
         Ok(responses)
     }
 
-    /// Returns the responses with a watch's next revision, if they are quick to build and their memory is free.
+    /// Returns the responses with a watch's next revision, if they are quick to build and their memory is
+    /// free.
     async fn build_at_once(&self, fetch: &Fetch) -> Result<Option<Charged<Vec<WatchResponse>>>, Error> {
         let (revision, pinned) = (*fetch.revisions().start(), self.service.pin()?);
         let room = usize::try_from(QUICK / self.weight).unwrap_or(usize::MAX);
@@ -308,8 +309,8 @@ impl<'a> WatchStream<'a> {
         Ok(reserved.ok().map(|reserved| reserved.map(|()| responses)))
     }
 
-    /// Measures a watch's next revision, waits for its memory, and builds the responses on another thread. Returns
-    /// `None` if the revision is compacted or exceeds the budget.
+    /// Measures a watch's next revision, waits for its memory, and builds the responses on another thread.
+    /// Returns `None` if the revision is compacted or exceeds the budget.
     async fn build_aside(&self, fetch: &Fetch) -> Result<Option<Charged<Vec<WatchResponse>>>, Error> {
         let (service, revision) = (self.service, *fetch.revisions().start());
         let (pinned, measured) = (service.pin()?, fetch.clone());

@@ -34,8 +34,8 @@ pub(super) struct Change {
 
 /// The distance from a change to the next one of its key, or 0.
 ///
-/// It is set without copying the nodes that clones share. So it may point beyond the end of a clone, or to the
-/// place of a change that was undone, and its target must be checked.
+/// It is set without copying the nodes that clones share. So it may point beyond the end of a clone, or to
+/// the place of a change that was undone, and its target must be checked.
 #[derive(Debug, Default)]
 struct Link(AtomicU32);
 
@@ -158,8 +158,8 @@ impl History {
         state.filter(|_| compare(&next.key, &put.change.key).is_eq())
     }
 
-    /// Returns the changes of each of these keys, in the order of the keys. The time for a key hardly depends on
-    /// the number of its changes.
+    /// Returns the changes of each of these keys, in the order of the keys. The time for a key hardly depends
+    /// on the number of its changes.
     pub(super) fn chains(&self, keys: Keys<'_>) -> impl Iterator<Item = Chain<'_>> + use<'_> {
         let mut rest = positions(&self.by_key, keys);
         std::iter::from_fn(move || {

@@ -40,8 +40,8 @@ pub(super) fn sort(request: &RangeRequest, found: &mut [Found<'_>]) {
     found.iter_mut().zip(headed).for_each(|(place, (_, found))| *place = found);
 }
 
-/// Sorts by a copy of each value's head, because comparing values misses the cache twice for each of them. The
-/// head is the eight bytes after the prefix that all values share.
+/// Sorts by a copy of each value's head, because comparing values misses the cache twice for each of them.
+/// The head is the eight bytes after the prefix that all values share.
 fn sort_by_heads(request: &RangeRequest, headed: &mut [(u64, Found<'_>)], passes: u8) {
     let values = headed.iter().map(|(_, (_, record))| &record.versioned.value[..]);
     let Some(prefix) = (passes > 0 && headed.len() > FEW).then(|| shared_prefix(values)).flatten() else {

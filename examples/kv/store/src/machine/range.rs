@@ -12,8 +12,8 @@ use super::store::{Record, Revised};
 use super::view::View;
 use super::work::Work;
 
-/// The number of changes for each key from which seeking is faster than a scan. Tests use a low number, so that
-/// short histories take both ways.
+/// The number of changes for each key from which seeking is faster than a scan. Tests use a low number, so
+/// that short histories take both ways.
 const CHANGES_PER_SEEK: u64 = if cfg!(test) { 2 } else { 64 };
 /// The work of seeking a key's first and last change, and the next key.
 const VISITS_PER_SEEK: u64 = 3;
@@ -100,9 +100,9 @@ impl<'a> View<'a> {
         Some(count.saturating_sub(created))
     }
 
-    /// Passes the changes of a range after a revision to `visit`, each with whether its key exists afterwards.
-    /// All changes of a key may be passed as one, which is the first. `current` is the number of keys that the
-    /// range has now.
+    /// Passes the changes of a range after a revision to `visit`, each with whether its key exists
+    /// afterwards. All changes of a key may be passed as one, which is the first. `current` is the number of
+    /// keys that the range has now.
     fn changes_since(
         &self,
         request: &RangeRequest,
