@@ -106,7 +106,7 @@ def acceptances_count(s: State) -> list[Condition]:
             "term_gate::judge_lower", "stale_ack_counted", every([N], has_accepted(s), sent_in(reply(N)) == s.now(n))
         ),
         Condition(
-            "progress::counted_match", "provisional_acceptances_commit", every([N], has_accepted(s), Accepted(reply(N)))
+            "promises::counted_match", "provisional_acceptances_commit", every([N], has_accepted(s), Accepted(reply(N)))
         ),
     ]
 

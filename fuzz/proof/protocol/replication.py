@@ -71,7 +71,7 @@ def send_entries(s: State) -> Step:
         ],
         [
             Condition(
-                "replication::send_log", "append_without_commit_index", AppendEntries.commit(out) == index(s.reached(c))
+                "sending::send_log", "append_without_commit_index", AppendEntries.commit(out) == index(s.reached(c))
             )
         ],
         send(s),
