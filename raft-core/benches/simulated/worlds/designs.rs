@@ -21,8 +21,8 @@ pub(super) enum Design {
     /// The first successors campaign at short intervals, and overlap if a round trip is longer than those.
     OrderedSuccession,
     /// A forwarded write is valid in one term, which is why its outcome is known. So those in flight to a
-    /// leader that hands over fail, where a plain proposal would be forwarded again. The worlds' clients
-    /// don't retry them.
+    /// leader fail if it transfers leadership, whereas a plain proposal would be forwarded again. The worlds'
+    /// clients don't retry them.
     TicketsOfOneTerm,
 }
 
