@@ -8,16 +8,16 @@ use std::{env, fs};
 const LOOPS: &[(&str, &str, &[&str])] = &[
     (
         "counter",
-        "../../examples/counter",
+        "../../examples/templates/counter",
         &["src/counter", "src/files", "src/frames", "src/log", "src/server", GLUE],
     ),
-    ("async_writer", "../../examples/async-writer", &["src/log", "src/server", GLUE]),
+    ("async_writer", "../../examples/templates/async-writer", &["src/log", "src/server", GLUE]),
     (
         "database",
-        "../../examples/database",
+        "../../examples/templates/database",
         &["src/database", "src/machine", "src/server", "src/tables", GLUE],
     ),
-    ("journal", "../../examples/host/driver/examples/journal", &["state", "server", "glue"]),
+    ("journal", "../../examples/templates/journal", &["state", "server", "glue"]),
     ("pipeline", "src", &["pipeline"]),
 ];
 

@@ -50,7 +50,7 @@ pub enum Package {
 impl Package {
     /// Returns the crate that a patch of this file is meant for.
     pub(crate) fn of(file: &Path) -> Package {
-        if file.starts_with("examples/host") {
+        if file.starts_with("examples/runtime") {
             Package::Host
         } else if file.starts_with("examples/kv/store") {
             Package::Store

@@ -106,14 +106,14 @@ fn the_files_of_a_patch_decide_which_tests_judge_it() {
     let read = |text: String| catalogue(&repository(&[("one", text)]).path().join("mutants"));
     for (file, package, kinds) in [
         ("raft-core/src/lib.rs", Package::Core, &TestKind::ALL[..]),
-        ("examples/host/src/lib.rs", Package::Host, &[TestKind::Tests]),
+        ("examples/runtime/host/src/lib.rs", Package::Host, &[TestKind::Tests]),
         ("examples/kv/store/src/lib.rs", Package::Store, &[TestKind::Tests]),
     ] {
         let mutant = read(of(file)).unwrap().remove(0);
         let judges: Vec<_> = TestKind::ALL.into_iter().filter(|kind| mutant.is_for(*kind)).collect();
         assert_eq!((mutant.package, &judges[..]), (package, kinds));
     }
-    let host = || of("examples/host/src/lib.rs");
+    let host = || of("examples/runtime/host/src/lib.rs");
     assert!(read(host() + &of("raft-core/src/lib.rs")).unwrap_err().contains("several crates"));
     assert!(read(format!("only: simulator\n{}", host())).unwrap_err().contains("can't notice"));
 }

@@ -24,8 +24,8 @@
 //! [`Parts`](parts::Parts) to construct them. A state machine implements
 //! [`StateMachine`](parts::StateMachine). A storage implements
 //! [`StorageUnderTest`](storage_suite::StorageUnderTest), which also lets [`storage_suite::check`] test it
-//! alone. Use `()` for the one that you don't want to test. `examples/host/tests/it/simulated` tests a
-//! storage that writes files. This example tests a state machine that holds one number:
+//! alone. Use `()` for the one that you don't want to test. `examples/runtime/host/tests/it/simulated` tests
+//! a storage that writes files. This example tests a state machine that holds one number:
 //!
 //! ```
 //! use std::collections::BTreeMap;

@@ -1,11 +1,11 @@
 //! The example `journal` of raft-driver in the test kit.
 
-#[path = "../../../examples/host/driver/examples/journal/glue.rs"]
+#[path = "../../../examples/templates/journal/glue.rs"]
 mod glue;
 #[allow(dead_code, reason = "the kit reports no broken connections")]
-#[path = "../../../examples/host/driver/examples/journal/server.rs"]
+#[path = "../../../examples/templates/journal/server.rs"]
 mod server;
-#[path = "../../../examples/host/driver/examples/journal/state.rs"]
+#[path = "../../../examples/templates/journal/state.rs"]
 mod state;
 
 /// Checks that a loop on `DiskStorage` keeps its duties, whatever the disk does.

@@ -26,7 +26,7 @@
 //! [`check_quorum_each_tick = false`]: crate::Config::check_quorum_each_tick
 //! [`check_quorum`]: crate::Config::check_quorum
 //! [`election_ticks`]: crate::Config::election_ticks
-//! [`examples/host/driver/examples/threads`]: crate::guide#files-in-the-repository
+//! [`examples/templates/threads`]: crate::guide#files-in-the-repository
 //! [`forget_leader`]: crate::RawNode::forget_leader
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`fuzz/conformance/DIVERGENCES.md`]: crate::guide#files-in-the-repository

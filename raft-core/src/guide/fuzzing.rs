@@ -1,7 +1,7 @@
 //! [A durable loop]: super::durable_loop#testing-it
-//! [`examples/async-writer`]: crate::guide#files-in-the-repository
-//! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`examples/database`]: crate::guide#files-in-the-repository
+//! [`examples/templates/async-writer`]: crate::guide#files-in-the-repository
+//! [`examples/templates/counter`]: crate::guide#files-in-the-repository
+//! [`examples/templates/database`]: crate::guide#files-in-the-repository
 //! [checks of your own]: super::storage#detecting-damage
 //! [duty]: super::duties
 //! [measurements]: crate::guide#files-in-the-repository

@@ -4,7 +4,7 @@
 //! [`MemoryStorage::joining`]: crate::MemoryStorage::joining
 //! [`RawNode`]: crate::RawNode
 //! [`accepts_sleep`]: crate::Inspect::accepts_sleep
-//! [`examples/split`]: crate::guide#files-in-the-repository
+//! [`examples/templates/split`]: crate::guide#files-in-the-repository
 //! [`lease_reads`]: crate::Config::lease_reads
 //! [`max_inflight_bytes`]: crate::Config::max_inflight_bytes
 //! [`max_queued_bytes`]: crate::CatchUp::max_queued_bytes

@@ -4,8 +4,8 @@
 //! [`WriteFailure`]: crate::WriteFailure
 //! [`commit_on_followers`]: crate::Config::commit_on_followers
 //! [`context`]: crate::ConfChangeV2::context
-//! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`examples/tonic`]: crate::guide#files-in-the-repository
+//! [`examples/templates/counter`]: crate::guide#files-in-the-repository
+//! [`examples/templates/tonic`]: crate::guide#files-in-the-repository
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`is_fatal_for_sender`]: crate::StepError::is_fatal_for_sender
 //! [`is_fatal`]: crate::StepError::is_fatal

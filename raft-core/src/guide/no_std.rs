@@ -1,6 +1,6 @@
 //! [`Ready`]: crate::Ready
 //! [`Storage`]: crate::Storage
-//! [`examples/no-std`]: crate::guide#files-in-the-repository
+//! [`examples/templates/no-std`]: crate::guide#files-in-the-repository
 //! [`tick`]: crate::RawNode::tick
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
 //! [seed]: crate::Config::seed

@@ -20,7 +20,7 @@ type Generator = fn(&Path) -> Result<(), Box<dyn Error>>;
 /// The generated files.
 const FILES: [(&str, Generator); 4] = [
     ("raft-proto/src/raftpb/generated.rs", messages),
-    ("examples/tonic/src/generated/peer.rs", service),
+    ("examples/templates/tonic/src/generated/peer.rs", service),
     ("examples/kv/etcd/src/messages/generated.rs", etcd::structs),
     ("examples/kv/etcd/src/json/generated.rs", etcd::tables),
 ];
@@ -37,11 +37,12 @@ fn messages(directory: &Path) -> Result<(), Box<dyn Error>> {
     Ok(fs::rename(directory.join("raftpb.rs"), directory.join("generated.rs"))?)
 }
 
-/// Generates the gRPC service of `examples/tonic`, whose request embeds the types of `raftpb`. In a build
-/// script of your own, leave out `out_dir`.
+/// Generates the gRPC service of `examples/templates/tonic`, whose request embeds the types of `raftpb`. In a
+/// build script of your own, leave out `out_dir`.
 fn service(directory: &Path) -> Result<(), Box<dyn Error>> {
     // peer.proto imports `raft.proto`, which is part of raft-proto.
-    let descriptors = protox::compile(["peer.proto"], ["examples/tonic/proto", "raft-proto/proto"])?;
+    let descriptors =
+        protox::compile(["peer.proto"], ["examples/templates/tonic/proto", "raft-proto/proto"])?;
     tonic_prost_build::configure()
         .extern_path(".raftpb", "::raft_core::proto::raftpb")
         .out_dir(directory)

@@ -6,7 +6,7 @@
 mod access;
 mod authorities;
 mod bench;
-#[path = "../../../host/tests/captured/mod.rs"]
+#[path = "../../../runtime/host/tests/captured/mod.rs"]
 mod captured;
 mod certificates;
 mod cli;

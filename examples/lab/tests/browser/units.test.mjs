@@ -49,7 +49,7 @@ test('the headline words the health, and promises nothing without it', () => {
 });
 
 test('every kind of problem has a translation', () => {
-  const source = readFileSync(new URL('../../../host/driver/src/health/problem.rs', import.meta.url), 'utf8');
+  const source = readFileSync(new URL('../../../runtime/driver/src/health/problem.rs', import.meta.url), 'utf8');
   assert.deepEqual(Object.keys(PROBLEMS), [...source.matchAll(/^ {4}\w+ = "(\w+)",$/gm)].map(([, kind]) => kind));
 });
 

@@ -19,15 +19,15 @@ fn the_loop_in_the_readme_is_copied_from_three_rs() {
 
 #[test]
 fn the_lines_for_host_in_the_readme_are_a_doctest() {
-    assert_copied(2, include_str!("../../../../examples/host/src/lib.rs"));
+    assert_copied(2, include_str!("../../../../examples/runtime/host/src/lib.rs"));
 }
 
 /// The tests of the other templates type such a line into a process.
 #[test]
 fn no_program_ends_at_a_line_that_is_not_utf_8() {
     for source in [
-        include_str!("../../../../examples/host/README.md"),
-        include_str!("../../../../examples/host/driver/examples/sockets/main.rs"),
+        include_str!("../../../../examples/runtime/host/README.md"),
+        include_str!("../../../../examples/templates/sockets/main.rs"),
     ] {
         assert!(!source.contains("stdin().lines()"), "split the input as bytes, and decode each line");
     }

@@ -3,7 +3,7 @@
 mod directories;
 mod fetching;
 mod forwarding;
-#[path = "../../../../examples/host/driver/examples/journal"]
+#[path = "../../../../examples/templates/journal"]
 mod journal {
     pub(crate) mod glue;
     #[allow(dead_code, reason = "the kit reports no broken connections")]
