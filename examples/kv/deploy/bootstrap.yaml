@@ -43,7 +43,7 @@ items:
                       labelSelector: { matchLabels: *labels }
             containers:
               - name: raft-kv
-                image: raft-kv:0.1.6
+                image: raft-kv:0.2.0
                 env:
                   - { name: ID, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['id']" } } }
                   - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

@@ -90,7 +90,7 @@ spec:
       containers:
         - name: raft-kv
           # Built from Containerfile.
-          image: raft-kv:0.1.6
+          image: raft-kv:0.2.0
           env:
             - name: ID
               valueFrom:
