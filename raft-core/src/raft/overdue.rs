@@ -2,6 +2,9 @@
 //!
 //! The node keeps no list of requests, only the highest position for which any waits. That position is due at
 //! the second check after it was noted, or at the first if nothing else was waiting.
+//!
+//! The core counts this time for `Pending`, which has no clock, so no loop can forget a call. It drops no
+//! request, because a leader's waiting reads are its evidence of a stall.
 
 use raft_proto::{Index, LogPosition, Term};
 

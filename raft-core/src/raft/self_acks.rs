@@ -1,5 +1,8 @@
 //! The node's replies to itself. Its own vote and its own entries count like those of any other voter, and
 //! only once they are durable.
+//!
+//! They pass the term gate like any late message, because a slow disk can delay them until the term is over.
+//! A single voter therefore needs no special case in elections and commits.
 
 #[cfg(test)]
 mod tests;

@@ -18,6 +18,10 @@
 //! Without a receipt, the follower inquires after each election timeout. An inquiry that overtakes its ticket
 //! cancels it, so the first one waits longer while large tickets may be in flight. Once an entry of a later
 //! term is committed, the log decides.
+//!
+//! On the wire, a ticket is a heartbeat reply, which does nothing in a later term. As a proposal with more
+//! fields, a node that has restarted with a version without tickets would append it, although its sender has
+//! reported it as lost.
 
 use alloc::collections::VecDeque;
 

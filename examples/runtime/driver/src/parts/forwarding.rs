@@ -15,6 +15,9 @@
 //! they keep the [outputs] that may be the batch's. A late reply is no evidence of a loss, and copies of what
 //! is merely slow would keep a link full. So the leader must have answered a later request. If none is in
 //! flight, the follower sends a *probe*: a batch without commands, which the leader refuses in its turn.
+//!
+//! The core's own forwarding doesn't suffice, because it neither repeats batches nor checks commands on the
+//! leader, and carries no administrative calls.
 
 mod backoff;
 mod outputs;
