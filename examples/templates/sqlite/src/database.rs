@@ -11,11 +11,12 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
+use crate::digest;
+use crate::foreign_keys::{self, DeferredKeys};
 use crate::functions::replace_functions;
 use crate::sql::{self, Outcome};
 use crate::trial::Trials;
 use crate::work::Limits;
-use crate::{digest, foreign_keys};
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
 pub(crate) type Location = Arc<RwLock<PathBuf>>;
@@ -43,6 +44,7 @@ pub(crate) struct Database {
     pub(crate) path: PathBuf,
     pub(crate) location: Location,
     pub(crate) trials: Arc<Trials>,
+    deferred_keys: DeferredKeys,
 }
 
 impl Drop for Database {
@@ -122,7 +124,8 @@ impl Database {
         let path = directory.join("db.sqlite");
         let db = writer(&path).map_err(io::Error::other)?;
         let (file, location) = (Arc::new(File::open(&path)?), Arc::new(RwLock::new(path.clone())));
-        Ok(Database { db, file, path, location, trials: Trials::new(directory) })
+        let (trials, deferred_keys) = (Trials::new(directory), DeferredKeys::default());
+        Ok(Database { db, file, path, location, trials, deferred_keys })
     }
 
     /// Ends the transaction, and runs a checkpoint if one is due. SQLite's automatic one would discard its
@@ -158,7 +161,9 @@ impl Database {
             Some((sql::VERSION_3, sql)) if foreign_keys::may_defer(sql) => {
                 return Ok(Err(foreign_keys::DEFERRED.to_owned()));
             }
-            Some((sql::VERSION_3, sql)) => (sql, !io(|| Ok(foreign_keys::has_deferred(&self.db)?))?),
+            Some((sql::VERSION_3, sql)) => {
+                (sql, !io(|| Ok(self.deferred_keys.exist(&self.db, done.is_empty())?))?)
+            }
             Some((sql::VERSION_2, sql)) => (sql, false),
             _ => return self.attempt(command, Rules { limits: None, has_foreign_keys: false }, done),
         };
@@ -304,6 +309,7 @@ impl DurableMachine for Database {
             fs::rename(&incoming, &*path)?;
             directory.sync_all()?;
             (self.db, self.file) = (writer(&path)?, Arc::new(File::open(&*path)?));
+            self.deferred_keys = DeferredKeys::default();
             Ok(())
         })
     }

@@ -576,11 +576,18 @@ fn a_table_that_others_refer_to_can_be_rebuilt() {
 
 #[test]
 fn deferred_keys_are_refused_but_not_their_words() {
-    let key = "REFERENCES t DEFERRABLE INITIALLY /* very */ deferred";
-    assert_refused("deferred", &[&format!("CREATE TABLE u(a {key})"), &format!("ALTER TABLE t ADD b {key}")]);
+    for gap in [" ", "\n\t", "\u{feff}", "/* very */", " -- very\n", "/*/ deferrable */", "/**/ /**/"] {
+        let key = format!("REFERENCES t DEFERRABLE {gap}INITIALLY {gap}deferred");
+        assert_refused(
+            "deferred",
+            &[&format!("CREATE TABLE u(a {key})"), &format!("ALTER TABLE t ADD b {key}")],
+        );
+    }
     let (mut database, _directory) = database("CREATE TABLE t(deferred PRIMARY KEY, is_deferrable)");
     execute(&mut database, "CREATE TABLE u(a REFERENCES t DEFERRABLE INITIALLY IMMEDIATE)").unwrap();
-    execute(&mut database, "INSERT INTO t VALUES ('deferrable', 'deferred')").unwrap();
+    execute(&mut database, "ALTER TABLE t ADD parent REFERENCES t NOT DEFERRABLE /* nor deferred */")
+        .unwrap();
+    execute(&mut database, "INSERT INTO t VALUES ('deferrable initially deferred', 1, NULL)").unwrap();
     assert!(execute(&mut database, "INSERT INTO u VALUES (1)").is_err());
 }
 
@@ -593,4 +600,41 @@ fn commands_of_version_2_keep_their_results_and_their_deferred_keys_stop_no_batc
     execute(&mut database, "INSERT INTO late VALUES (3)").unwrap();
     execute(&mut database, "DROP TABLE late").unwrap();
     assert!(execute(&mut database, "INSERT INTO cards VALUES (3)").is_err());
+}
+
+#[test]
+fn deferred_keys_are_found_in_another_schema_with_the_same_version() {
+    let orphan = "INSERT INTO cards VALUES (3)";
+    let late = "CREATE TABLE late(user REFERENCES users DEFERRABLE INITIALLY DEFERRED)";
+    let (mut sender, _directory) = database(SHOP);
+    sender.db.execute_batch("BEGIN").unwrap();
+    let mut done = Vec::new();
+    for sql in ["CREATE TABLE other(a)", "SELECT 1"] {
+        sender.execute(&[sql::VERSION_3, sql].concat().into(), &mut done).unwrap().unwrap();
+    }
+    sender.db.execute_batch("ROLLBACK").unwrap();
+    sender.execute(&[sql::VERSION_2, late].concat().into(), &mut Vec::new()).unwrap().unwrap();
+    execute(&mut sender, orphan).unwrap();
+
+    let (mut receiver, _directory) = database(&format!("{SHOP}; CREATE TABLE other(a)"));
+    assert!(execute(&mut receiver, orphan).is_err());
+    let mut snapshot = Vec::new();
+    sender.snapshot().unwrap()(&mut snapshot).unwrap();
+    receiver.install(&mut &snapshot[..]).unwrap();
+    execute(&mut receiver, orphan).unwrap();
+}
+
+#[test]
+fn a_write_takes_no_more_steps_with_many_tables() {
+    let steps = [1, 100].map(|tables| {
+        let (mut database, _directory) =
+            database(&String::from_iter((0..tables).map(|it| format!("CREATE TABLE t{it}(a);"))));
+        execute(&mut database, "INSERT INTO t0 VALUES (1)").unwrap();
+        // Counts until the command sets its own handler.
+        let (step, steps) = std::sync::mpsc::channel();
+        database.db.progress_handler(1, Some(move || step.send(()).is_err())).unwrap();
+        execute(&mut database, "INSERT INTO t0 VALUES (2)").unwrap();
+        steps.try_iter().count()
+    });
+    assert_eq!(steps[0], steps[1]);
 }
