@@ -21,7 +21,8 @@ pub trait EventLoop: Sized {
     /// The node's storage.
     type Storage: Storage;
     /// The replicated state, including the clients' sessions but not the applied index. Its default is the
-    /// state of a new cluster.
+    /// state of a new cluster. The kit keeps a clone for each committed entry. If your own plans have many
+    /// thousands of writes, use a state that doesn't grow with them.
     type State: Clone + Debug + Default + PartialEq;
 
     /// Whether the loop stores its data in files. If false, nodes don't crash.
