@@ -1,5 +1,7 @@
 //! Checks the lines that are typed or piped into a node.
 
+use crate::tokens::tokens;
+
 const INCOMPLETE: &str = "nothing was executed: write the SQL on one line, and end it with a semicolon";
 
 /// Removes the white space around a line, and the byte order mark with which files from Windows may start.
@@ -10,25 +12,10 @@ pub(crate) fn trim(line: &str) -> &str {
 /// Returns the SQL before its final semicolon. Without one, the statement may continue on the next line, and
 /// its first part alone could do harm: a `DELETE` would lack its `WHERE`.
 pub(crate) fn complete(sql: &str) -> Result<&str, &'static str> {
-    let (mut rest, mut statements) = (sql, None);
-    while let Some(first) = rest.chars().next() {
-        if rest.starts_with("--") {
-            break;
-        }
-        if let Some(comment) = rest.strip_prefix("/*") {
-            rest = comment.split_once("*/").ok_or(INCOMPLETE)?.1;
-            continue;
-        }
-        if !first.is_whitespace() {
-            statements = (first == ';').then(|| &sql[..sql.len() - rest.len()]);
-        }
-        rest = &rest[first.len_utf8()..];
-        // A semicolon in a string or in a quoted name ends nothing.
-        if let '\'' | '"' | '`' | '[' = first {
-            rest = rest.split_once(if first == '[' { ']' } else { first }).ok_or(INCOMPLETE)?.1;
-        }
+    match tokens(sql).last() {
+        Some((offset, ";")) => Ok(&sql[..offset]),
+        _ => Err(INCOMPLETE),
     }
-    statements.ok_or(INCOMPLETE)
 }
 
 #[cfg(test)]

@@ -158,7 +158,7 @@ impl Database {
     pub(crate) fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
         let command = str::from_utf8(command).map_err(io::Error::other)?;
         let (sql, has_foreign_keys) = match command.split_at_checked(2) {
-            Some((sql::VERSION_3, sql)) if foreign_keys::may_defer(sql) => {
+            Some((sql::VERSION_3, sql)) if foreign_keys::defers(sql) => {
                 return Ok(Err(foreign_keys::DEFERRED.to_owned()));
             }
             Some((sql::VERSION_3, sql)) => {

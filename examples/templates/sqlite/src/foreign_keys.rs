@@ -7,34 +7,21 @@ use rusqlite::config::DbConfig;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Connection, Result};
 
+use crate::tokens::tokens;
+
 pub(crate) const DEFERRED: &str =
     "a deferred foreign key would fail other writes too: leave out INITIALLY DEFERRED";
 
-/// Returns whether SQL may define a deferred key.
-pub(crate) fn may_defer(sql: &str) -> bool {
-    let sql = sql.to_ascii_lowercase();
-    (sql.contains("create") || sql.contains("alter")) && sql.split("deferrable").skip(1).any(may_be_deferred)
-}
-
-/// Returns whether the text after a `deferrable`, up to the next one, may start with `initially deferred`.
-fn may_be_deferred(mut text: &str) -> bool {
-    let mut keywords = &["initially", "deferred"][..];
-    while let [keyword, later @ ..] = keywords {
-        text = text.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
-        if let Some(rest) = text.strip_prefix(keyword) {
-            (text, keywords) = (rest, later);
-            continue;
-        }
-        let comment = [("/*", "*/"), ("--", "\n")]
-            .into_iter()
-            .find_map(|(start, end)| Some(text.strip_prefix(start)?.split_once(end)));
-        match comment {
-            Some(Some((_, rest))) => text = rest,
-            Some(None) => return true,
-            None => return false,
-        }
-    }
-    true
+/// Returns whether SQL has the keywords of a deferred key.
+pub(crate) fn defers(sql: &str) -> bool {
+    let mut latest = [""; 3];
+    tokens(sql).any(|(_, token)| {
+        latest = [latest[1], latest[2], token];
+        latest
+            .iter()
+            .zip(["deferrable", "initially", "deferred"])
+            .all(|(it, word)| it.eq_ignore_ascii_case(word))
+    })
 }
 
 /// Finds the deferred keys that commands of an earlier version have left, once for each schema.
@@ -53,7 +40,7 @@ impl DeferredKeys {
             return Ok(exist);
         }
         let mut tables = db.prepare("SELECT sql FROM sqlite_schema WHERE type = 'table'")?;
-        let exist = tables.query([])?.map(|row| row.get(0)).any(|sql: String| Ok(may_defer(&sql)))?;
+        let exist = tables.query([])?.map(|row| row.get(0)).any(|sql: String| Ok(defers(&sql)))?;
         if is_committed {
             self.known = Some((version, exist));
         }

@@ -12,6 +12,7 @@ mod functions;
 mod offline;
 mod sandbox;
 mod sql;
+mod tokens;
 mod trial;
 mod work;
 

@@ -120,7 +120,7 @@ fn check_rules(source: &Connection) -> Result<()> {
     let objects: Vec<(String, String)> =
         source.prepare(list)?.query([])?.map(|row| row.try_into()).collect()?;
     for (name, create) in objects {
-        if foreign_keys::may_defer(&create) {
+        if foreign_keys::defers(&create) {
             return Err(format!("{name} breaks a rule of the README: {}", foreign_keys::DEFERRED).into());
         }
         Limits::QUERY

@@ -583,11 +583,22 @@ fn deferred_keys_are_refused_but_not_their_words() {
             &[&format!("CREATE TABLE u(a {key})"), &format!("ALTER TABLE t ADD b {key}")],
         );
     }
+    let deferred = "CREATE TABLE u(a REFERENCES t DEFERRABLE INITIALLY DEFERRED)";
+    for before in
+        ["'/*'", "'--'", "'it''s'", "1 AS \"'\"", "1 AS [']", "1 AS `'`", "1 /* ' */", "1 -- '\n", "1-1/1"]
+    {
+        assert_refused("deferred", &[&format!("SELECT {before}; {deferred}")]);
+    }
+    // Only in the name of a parameter does a quote start no string.
+    assert_refused("parameter", &[&format!("SELECT $a('); {deferred}")]);
     let (mut database, _directory) = database("CREATE TABLE t(deferred PRIMARY KEY, is_deferrable)");
+    let words = "deferrable initially deferred";
+    let sql = format!("CREATE TABLE words([{words}] DEFAULT '{words}' /* {words} */, é{words} -- {words}\n)");
+    execute(&mut database, &sql).unwrap();
     execute(&mut database, "CREATE TABLE u(a REFERENCES t DEFERRABLE INITIALLY IMMEDIATE)").unwrap();
     execute(&mut database, "ALTER TABLE t ADD parent REFERENCES t NOT DEFERRABLE /* nor deferred */")
         .unwrap();
-    execute(&mut database, "INSERT INTO t VALUES ('deferrable initially deferred', 1, NULL)").unwrap();
+    execute(&mut database, "INSERT INTO t VALUES ('create', 'deferrable -- x', NULL)").unwrap();
     assert!(execute(&mut database, "INSERT INTO u VALUES (1)").is_err());
 }
 
