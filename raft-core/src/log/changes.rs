@@ -61,6 +61,11 @@ impl<S: Storage> RaftLog<S> {
         Ok(())
     }
 
+    /// Returns whether all unapplied changes are known.
+    pub(crate) fn knows_all_changes(&self) -> bool {
+        self.changes.as_ref().is_none_or(|it| it.unread.is_empty())
+    }
+
     /// Returns the known unapplied changes up to `last`. Reads nothing.
     pub(crate) fn known_changes(&self, last: Index) -> impl DoubleEndedIterator<Item = (Index, &Payload)> {
         self.changes

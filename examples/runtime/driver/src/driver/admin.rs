@@ -56,13 +56,13 @@ impl Driver {
     /// Returns whether one of these nodes is a member, or may become one by an entry in the log. Returns
     /// `None` if this node is no member itself, and so may have missed any change.
     pub(crate) fn lists_any(&self, nodes: &[NodeId]) -> Option<bool> {
-        self.roster.contains(self.raft.id()).then(|| self.knows_of_any(nodes))
+        let lists_any = || self.knows_of_any(nodes) || checks::will_add(nodes, &self.raft).is_none();
+        self.roster.contains(self.raft.id()).then(lists_any)
     }
 
-    /// Like [`lists_any`](Driver::lists_any), for a node that knows its members to be current.
+    /// Returns whether this node knows one of these nodes to be a member, or to be added by an entry in the log.
     pub(crate) fn knows_of_any(&self, nodes: &[NodeId]) -> bool {
-        let is_member = nodes.iter().any(|id| self.roster.contains(*id));
-        is_member || checks::may_add(nodes, self.delivery.applied(), &self.raft)
+        nodes.iter().any(|id| self.roster.contains(*id)) || checks::will_add(nodes, &self.raft) == Some(true)
     }
 
     pub(super) fn is_change_pending(&self) -> bool {

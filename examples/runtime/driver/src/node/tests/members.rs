@@ -199,6 +199,21 @@ fn a_removal_is_refused_only_if_no_group_has_the_node() {
 }
 
 #[test]
+fn a_mistyped_removal_is_refused_while_clients_write() {
+    let mut world = World::new(3);
+    world.add_group(7, &[1, 2, 3], &[1, 2, 3]);
+    world.settle();
+    for (on, steps) in (1..=3).flat_map(|on| (0..4).map(move |steps| (on, steps))) {
+        for (node, group) in [(1, FIRST), (2, FIRST), (1, GroupId(7)), (2, GroupId(7))] {
+            drop(world.begin(node, |done| Request::write(vec![b'a'; 300_000], done).in_group(group)));
+            drop(world.begin(node, |done| Request::write(vec![b'a'; 300_000], done).in_group(group)));
+        }
+        (0..steps).for_each(|_| world.step());
+        assert_eq!(world.remove(on, 9), Err(AdminError::NotAMember(id(9))), "on {on} after {steps} steps");
+    }
+}
+
+#[test]
 fn a_node_removes_a_member_of_whose_addition_it_has_not_learned() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();

@@ -1,15 +1,11 @@
 //! Checks the membership changes that operators request, before the core gets them.
 
 use raft_core::{RawNode, Storage};
-use raft_disk::internal::change_of;
-use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, Index, NodeId};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, NodeId};
 
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;
-
-/// The most bytes of unapplied entries that are searched for a membership change.
-const SEARCHED_BYTES: u64 = 1 << 20;
 
 /// Explains why a leader refuses these changes unless they are forced.
 pub(crate) fn objection(
@@ -22,18 +18,10 @@ pub(crate) fn objection(
     missing_majority(changes, raft, roster, peers, now).or_else(|| outdated(changes, roster, peers))
 }
 
-/// Returns whether an entry after `applied` may add one of these nodes.
-pub(crate) fn may_add(nodes: &[NodeId], applied: Index, raft: &RawNode<impl Storage>) -> bool {
-    let last = raft.inspect().last_index();
-    if applied >= last {
-        return false;
-    }
-    let entries = raft.storage().entries(applied.next()..last.next(), SEARCHED_BYTES);
-    let Some(entries) = entries.ok().filter(|it| it.last().is_some_and(|entry| entry.index == last)) else {
-        return true;
-    };
-    let mut changes = entries.iter().filter_map(change_of).flat_map(|change| change.changes);
-    changes.any(|it| it.kind != ConfChangeKind::Remove && it.node.is_some_and(|id| nodes.contains(&id)))
+/// Returns whether an unapplied entry adds one of these nodes, or `None` if this node can't tell yet.
+pub(crate) fn will_add(nodes: &[NodeId], raft: &RawNode<impl Storage>) -> Option<bool> {
+    let mut changes = raft.inspect().unapplied_conf_changes()?.into_iter().flat_map(|change| change.changes);
+    Some(changes.any(|it| it.kind != ConfChangeKind::Remove && it.node.is_some_and(|id| nodes.contains(&id))))
 }
 
 /// Explains why the voters after this change would be no majority. `None` if they would be one, or if
