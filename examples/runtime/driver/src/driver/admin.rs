@@ -60,7 +60,7 @@ impl Driver {
         self.roster.contains(self.raft.id()).then(lists_any)
     }
 
-    /// Returns whether this node knows one of these nodes to be a member, or to be added by an entry in the log.
+    /// Returns whether one of these nodes is a member, or a known entry in the log adds it.
     pub(crate) fn knows_of_any(&self, nodes: &[NodeId]) -> bool {
         nodes.iter().any(|id| self.roster.contains(*id)) || checks::will_add(nodes, &self.raft) == Some(true)
     }
