@@ -3,6 +3,7 @@
 //! needed.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::ops::Range;
 
 use raft_proto::{ConfChangeV2, Entry, Index, Payload};
@@ -61,9 +62,17 @@ impl<S: Storage> RaftLog<S> {
         Ok(())
     }
 
-    /// Returns whether all unapplied changes are known.
-    pub(crate) fn knows_all_changes(&self) -> bool {
-        self.changes.as_ref().is_none_or(|it| it.unread.is_empty())
+    /// Returns all unapplied changes, unless that takes more than one read, or the read fails.
+    pub(crate) fn unapplied_changes(&self) -> Option<Vec<ConfChangeV2>> {
+        let Some(Changes { known, unread }) = self.changes.as_deref() else { return Some(Vec::new()) };
+        let mut changes = Vec::from_iter(known.range(..unread.start).filter_map(|it| it.1.as_conf_change()));
+        if !unread.is_empty() {
+            let page =
+                self.read(unread.clone(), PAGE_BYTES).ok().filter(|it| after(it).ok() == Some(unread.end))?;
+            changes.extend(page.iter().filter_map(|entry| entry.payload.as_conf_change()));
+        }
+        changes.extend(known.range(unread.start..).filter_map(|it| it.1.as_conf_change()));
+        Some(changes)
     }
 
     /// Returns the known unapplied changes up to `last`. Reads nothing.
