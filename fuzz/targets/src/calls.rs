@@ -330,6 +330,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
                 node.inspect().term_at(index),
                 node.ticks_until_due(),
                 node.inspect().late_messages(),
+                node.inspect().unapplied_conf_changes(),
                 node.inspect().sleep_notice(),
                 node.inspect().accepts_sleep(peer, node.inspect().last_position()),
             ),
