@@ -81,8 +81,11 @@ pub struct Suite {
     pub sound: PathBuf,
 }
 
-/// The tests and the scripts take about a second each. After this time, they count as hanging.
+/// The scripts take about a second. After this time, they count as hanging.
 const HANGS_AFTER: Duration = Duration::from_secs(60);
+
+/// The time after which the core's tests count as hanging. Unoptimised, they can take two minutes.
+const CORE_TESTS_HANG_AFTER: Duration = Duration::from_secs(400);
 
 /// The limits for the tests of raft-host and the store. They take longer than those of the core, and each of
 /// their many threads reserves address space.
@@ -119,7 +122,7 @@ impl Suite {
         output: &Path,
         stop: &Stop,
     ) -> Result<Verdict, String> {
-        let limits = if package == Package::Core { Limits::of(HANGS_AFTER) } else { RUNTIME };
+        let limits = if package == Package::Core { Limits::of(CORE_TESTS_HANG_AFTER) } else { RUNTIME };
         tests(programs, self.first, limits, output, stop)
     }
 
