@@ -20,9 +20,9 @@ pub(super) enum Design {
     SuspectedLeader,
     /// The first successors campaign at short intervals, and overlap if a round trip is longer than those.
     OrderedSuccession,
-    /// A forwarded write is valid in one term, which is why its outcome is known. So those in flight to a
-    /// leader fail if it transfers leadership, whereas a plain proposal would be forwarded again. The worlds'
-    /// clients don't retry them.
+    /// A forwarded write is valid in one term, so that no later leader appends a write that was reported as
+    /// lost. So those in flight to a leader aren't appended if it transfers leadership, whereas a plain
+    /// proposal would be forwarded again. The worlds' clients don't retry them.
     TicketsOfOneTerm,
 }
 
@@ -34,7 +34,7 @@ impl Design {
             StorageReads, UnknownWrites, WriteP99,
         };
 
-        if excess.phase == Phase::During && is_price_of_tickets(world, excess) {
+        if is_price_of_tickets(world, excess.phase, excess.measure, excess.own - excess.other) {
             return Some(Design::TicketsOfOneTerm);
         }
         if excess.phase != Phase::During || matches!(excess.measure, BytesSent | StorageReads) {
@@ -71,15 +71,15 @@ impl Design {
     }
 }
 
-/// Returns whether an excess is at most the import that was in flight at each transfer, and the writes of a
-/// round trip.
-fn is_price_of_tickets(world: &World, excess: &Excess) -> bool {
-    let is_import = matches!(world.bulk, Bulk::Import(_));
+/// Returns whether the `rise` of a cost is at most the import that was in flight at each transfer, and the
+/// writes of a round trip.
+pub(super) fn is_price_of_tickets(world: &World, phase: Phase, measure: Measure, rise: u64) -> bool {
+    let is_import = phase == Phase::During && matches!(world.bulk, Bulk::Import(_));
     if !(world.model.precommits && world.disturbance == Disturbance::Transfer && is_import) {
         return false;
     }
     let in_flight = IMPORT_COMMANDS + world.model.round_trip.div_ceil(world.interval);
-    let is_failure = matches!(excess.measure, Measure::FailedWrites | Measure::UnknownWrites);
+    let is_failure = matches!(measure, Measure::FailedWrites | Measure::UnknownWrites);
     // The bytes are divided by those that are committed, which then lack the import.
-    excess.measure == Measure::BytesSent || is_failure && excess.own - excess.other <= world.count * in_flight
+    measure == Measure::BytesSent || is_failure && rise <= world.count * in_flight
 }

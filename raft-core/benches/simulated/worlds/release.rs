@@ -7,6 +7,8 @@ use std::cmp::Ordering;
 
 use cases::pairs::{Pair, Trade};
 
+use super::designs::is_price_of_tickets;
+use super::draw::World;
 use super::judge::Trials;
 use super::measures::{Costs, MEASURES, Measure, PHASES, Phase};
 
@@ -15,13 +17,14 @@ pub(super) const TRADES: &[Trade] = &[];
 
 /// Compares each cost of today's core with the release's. Two pairs of trials must agree, because a
 /// difference in only one is luck.
-pub(super) fn compare(own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(String, Pair)> {
+pub(super) fn compare(world: &World, own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(String, Pair)> {
     let first = [own.first(1)[0], release.first(1)[0]];
     let mut found = unequal(&first[0], &first[1]);
     if !found.is_empty() {
         let again = unequal(&own.first(2)[1], &release.first(2)[1]);
         found.retain(|it| again.contains(it));
     }
+    found.retain(|&(phase, measure, _)| !is_paid_for_tickets(world, &first, phase, measure));
     let pair = |phase, measure| {
         let order =
             found.iter().find(|it| (it.0, it.1) == (phase, measure)).map_or(Ordering::Equal, |it| it.2);
@@ -30,6 +33,16 @@ pub(super) fn compare(own: &mut Trials<'_>, release: &mut Trials<'_>) -> Vec<(St
         (format!("{phase:?} {measure:?}"), Pair { order, values })
     };
     PHASES.into_iter().flat_map(|phase| MEASURES.map(|measure| pair(phase, measure))).collect()
+}
+
+/// Returns whether a cost is higher only because writes were in flight at a transfer. This trade isn't among
+/// the [`TRADES`], because its few worlds belong to nearly every kind, and each has a ceiling of its own.
+/// Remove it at a release too.
+fn is_paid_for_tickets(world: &World, [own, release]: &[Costs; 2], phase: Phase, measure: Measure) -> bool {
+    [Measure::FailedWrites, measure].into_iter().all(|measure| {
+        let rise = own.get(phase, measure).saturating_sub(release.get(phase, measure));
+        rise > 0 && is_price_of_tickets(world, phase, measure, rise)
+    })
 }
 
 /// Returns the costs that are higher on one side, by a fifth plus the measure's resolution. The side that
