@@ -181,13 +181,15 @@ impl Admission {
         let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
         while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
             let Amount { writes, bytes } = flight.amount;
-            self.meter.on_finished(writes, bytes, flight.in_group, end);
-            limits.meter.on_finished(writes, bytes, flight.in_node, end);
+            let entries = pipeline.applied.since(flight.applied) as usize;
+            let work = pipeline.cost_of(entries);
+            self.meter.on_finished(writes, bytes, work, flight.in_group, end);
+            limits.meter.on_finished(writes, bytes, work, flight.in_node, end);
             let latency = end.saturating_sub(flight.in_group.at);
             self.round_trip.on_finished(latency);
             // A share of a backlog that has made this node lag would make it lag again, once it is idle.
             let lags = self.meter.lags(self.times, now);
-            self.backlog = if lags { 0 } else { pipeline.applied.since(flight.applied) as usize };
+            self.backlog = if lags { 0 } else { entries };
             // A slight overload can make all writes late for a long time, before one times out in the queue.
             let waited = flight.in_group.at - flight.arrived;
             if flight.deadline < end && waited > latency {

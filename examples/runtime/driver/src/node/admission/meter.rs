@@ -25,8 +25,7 @@ const PAUSE_AFTER_STALL: u32 = 2;
 /// That time if no stall explains the overload, so that a probe will probably fail, and after one has failed.
 const FIRST_PAUSE: u32 = 32;
 const LATER_PAUSE: u32 = 128;
-/// The writes or bytes from which slowness says something about the link, the disk or the machine.
-const MIN_WRITES: usize = 32;
+/// The bytes from which slowness says something about the link or the disk.
 const MIN_BYTES: usize = 32 << 10;
 
 /// The times in flight with which a meter compares.
@@ -80,8 +79,10 @@ pub(super) struct Meter {
     moved_at: Duration,
     /// The writes that finished while the last one was in flight, and the time that they took.
     rate: Option<(u64, Duration)>,
-    /// The writes and bytes that have finished since the latency was last outdated.
-    sample: (usize, usize),
+    /// The machine's time for the commands of all nodes that were applied meanwhile.
+    work: Duration,
+    /// The bytes that have finished since the latency was last outdated.
+    bytes: usize,
     /// The time of the last write, or zero if it is outdated, and the time at which it finished.
     latency: Duration,
     finished_at: Duration,
@@ -116,12 +117,12 @@ impl Meter {
     pub(super) fn advance(&mut self, is_idle: bool, times: Times, now: Duration) {
         if is_idle {
             self.moved_at = now;
-            // A flood that follows a slow burst at once meets the same link or disk. A single slow write may
-            // have had any reason, and a few small ones have met a stall.
+            // A flood that follows a slow burst at once meets the same link, disk or machine. A single slow
+            // write may have had any reason, and small ones that left the machine idle have met a stall.
             let is_burst = self.rate.is_some_and(|(writes, _)| writes > 1)
-                && (self.sample.0 >= MIN_WRITES || self.sample.1 >= MIN_BYTES);
+                && (self.bytes >= MIN_BYTES || self.work >= JITTER);
             if !is_burst || now - self.finished_at > times.longest {
-                (self.latency, self.sample) = (Duration::ZERO, (0, 0));
+                (self.latency, self.bytes) = (Duration::ZERO, 0);
             }
         }
         if self.lags(times, now) {
@@ -147,10 +148,18 @@ impl Meter {
         Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at }
     }
 
-    /// Notes that writes were applied at the time `end`, which may have passed.
-    pub(super) fn on_finished(&mut self, writes: usize, bytes: usize, start: Checkpoint, end: Duration) {
+    /// Notes that writes were applied at the time `end`, which may have passed. The machine has done this much
+    /// `work` since their `start`.
+    pub(super) fn on_finished(
+        &mut self,
+        writes: usize,
+        bytes: usize,
+        work: Duration,
+        start: Checkpoint,
+        end: Duration,
+    ) {
         self.finished += writes as u64;
-        self.sample = (self.sample.0.saturating_add(writes), self.sample.1.saturating_add(bytes));
+        (self.work, self.bytes) = (work, self.bytes.saturating_add(bytes));
         self.moved_at = self.moved_at.max(end);
         self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));
         (self.latency, self.finished_at) = (end.saturating_sub(start.at), end);
@@ -203,7 +212,7 @@ impl Meter {
         let fitting = (writes as f64 * plan.div_duration_f64(time)) as usize;
         // A forwarded write crosses a link twice, so one write alone leaves each direction idle half of the
         // time.
-        let affords_two = 2.0 * time.as_secs_f64() <= left.as_secs_f64() * writes as f64;
+        let affords_two = 2.0 * time.as_secs_f64() <= self.budget(left, times).as_secs_f64() * writes as f64;
         // Rounding down must not keep the limit low while the writes meet their plan.
         fitting.saturating_add(usize::from(time <= plan)).max(1 + usize::from(affords_two))
     }

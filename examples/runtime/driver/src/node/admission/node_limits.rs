@@ -155,7 +155,13 @@ mod tests {
     /// Returns the limits of a node on which a write has taken a millisecond.
     fn measured() -> NodeLimits {
         let mut limits = NodeLimits::new(Duration::from_secs(1), None);
-        limits.meter.on_finished(1, 64 << 10, limits.meter.start(Duration::ZERO), Duration::from_millis(1));
+        limits.meter.on_finished(
+            1,
+            64 << 10,
+            Duration::ZERO,
+            limits.meter.start(Duration::ZERO),
+            Duration::from_millis(1),
+        );
         limits
     }
 
@@ -188,7 +194,13 @@ mod tests {
                 }
                 assert!(!flying.is_empty(), "{seed}: the node is idle while groups wait");
                 now += step;
-                limits.meter.on_finished(1, 64 << 10, flying.swap_remove(rng.usize(..flying.len())), now);
+                limits.meter.on_finished(
+                    1,
+                    64 << 10,
+                    Duration::ZERO,
+                    flying.swap_remove(rng.usize(..flying.len())),
+                    now,
+                );
                 limits.on_load(GroupLoad { is_busy: false, writes: 1, stuck: 0 }, GroupLoad::default());
                 limits.advance(QUICK, now);
             }

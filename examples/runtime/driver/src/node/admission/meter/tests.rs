@@ -38,7 +38,7 @@ impl Bottleneck {
         let (end, mut due, mut most) = (self.now + time, 0.0, 0);
         while self.now < end {
             while let Some(&(start, _)) = self.writes.get(self.ended).filter(|it| it.1 <= self.now) {
-                self.meter.on_finished(1, 64 << 10, start, self.now);
+                self.meter.on_finished(1, 64 << 10, Duration::ZERO, start, self.now);
                 self.ended += 1;
             }
             self.meter.advance(self.ended == self.writes.len(), self.times(), self.now);
@@ -87,6 +87,7 @@ fn any_meter(rng: &mut fastrand::Rng) -> (Meter, Duration) {
             1..4 => meter.on_finished(
                 rng.usize(1..10_000),
                 64 << 10,
+                Duration::ZERO,
                 starts.remove(rng.usize(..starts.len())),
                 now,
             ),
@@ -198,7 +199,7 @@ fn probes(stall: std::ops::Range<u64>, is_pool: bool) -> Vec<u64> {
     let is_probed = |at: &u64| {
         let now = Duration::from_secs(*at);
         if !stall.contains(at) {
-            meter.on_finished(1, 64 << 10, meter.start(now - second / 10), now);
+            meter.on_finished(1, 64 << 10, Duration::ZERO, meter.start(now - second / 10), now);
         }
         meter.advance(false, times(Duration::ZERO), now);
         // Another meter, whose probe hasn't begun, sheds a write early.
@@ -227,7 +228,7 @@ fn a_stall_also_explains_an_overload_that_begins_after_it() {
     meter.advance(false, times(Duration::ZERO), 6 * second);
     meter.on_timeout(TIMEOUT, Duration::ZERO, 9 * second);
     let sheds = [29, 30].map(|at| {
-        meter.on_finished(1, 64 << 10, meter.start(at * second), at * second);
+        meter.on_finished(1, 64 << 10, Duration::ZERO, meter.start(at * second), at * second);
         meter.advance(false, times(Duration::ZERO), at * second);
         meter.sheds(5 * second, 5 * second)
     });
@@ -235,15 +236,33 @@ fn a_stall_also_explains_an_overload_that_begins_after_it() {
 }
 
 #[test]
-fn a_slow_burst_is_remembered_unless_it_is_the_only_one_and_has_few_small_writes() {
-    let second = Duration::from_secs(1);
+fn a_slow_burst_is_remembered_if_its_bytes_or_the_machine_can_explain_it() {
+    let (second, none) = (Duration::from_secs(1), Duration::ZERO);
     let times = Times { longest: second, ..Times::default() };
-    for (bursts, bytes, is_remembered) in [(1, 500, false), (1, 64 << 10, true), (8, 500, true)] {
+    for (bursts, writes, bytes, work, is_remembered) in [
+        (1, 5, 500, none, false),
+        (1, 50, 5_000, second / 100, false),
+        (1, 5, 64 << 10, none, true),
+        (8, 5, 5_000, none, true),
+        (1, 5, 500, second / 4, true),
+        (1, 1, 500, second / 4, false),
+    ] {
         let mut meter = Meter::default();
         for at in 0..bursts {
-            meter.on_finished(5, bytes, meter.start(at * second), (at + 1) * second);
+            meter.on_finished(writes, bytes, work, meter.start(at * second), (at + 1) * second);
         }
         meter.advance(true, times, bursts * second);
-        assert_eq!(meter.latency == second, is_remembered, "{bursts} bursts of {bytes} bytes");
+        assert_eq!(meter.latency == second, is_remembered, "{bursts} × {writes}, {bytes} bytes, {work:?}");
     }
+}
+
+#[test]
+fn a_second_slow_write_needs_a_margin_under_overload() {
+    let (mut meter, second) = (Meter::default(), Duration::from_secs(1));
+    meter.on_finished(1, 64 << 10, Duration::ZERO, meter.start(Duration::ZERO), second);
+    let limits =
+        |meter: &Meter| [1, 3, 5].map(|left| meter.limit(left * second, times(Duration::ZERO), second));
+    assert_eq!(limits(&meter), [1, 2, 2]);
+    meter.on_timeout(TIMEOUT, Duration::ZERO, second);
+    assert_eq!(limits(&meter), [1, 1, 2]);
 }

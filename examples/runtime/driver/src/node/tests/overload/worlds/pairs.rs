@@ -8,20 +8,12 @@ use super::costs::{Cost, Records};
 use super::kinds;
 
 /// The losses against the last release that the changelog names. Empty this list at a release.
-const TRADES: &[Trade] = &[
-    Trade {
-        kinds: &["small writes on a thin link"],
-        costs: &["p99 of reads during", "p99 of reads after"],
-        ceiling: 4.0,
-        reason: "no copies hold up a burst of forwarded writes, so reads wait for more committed entries",
-    },
-    Trade {
-        kinds: &["unequal machines"],
-        costs: &["unknown outcomes during"],
-        ceiling: 1.5,
-        reason: "a brief stall no longer cuts short the next burst",
-    },
-];
+const TRADES: &[Trade] = &[Trade {
+    kinds: &["small writes on a thin link"],
+    costs: &["p99 of reads during", "p99 of reads after"],
+    ceiling: 4.0,
+    reason: "no copies hold up a burst of forwarded writes, so reads wait for more committed entries",
+}];
 
 /// Returns whether a cost is a tenth above or below the other, plus its slack.
 fn compare(own: Cost, other: Cost) -> Ordering {
