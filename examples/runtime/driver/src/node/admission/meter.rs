@@ -148,8 +148,8 @@ impl Meter {
         Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at }
     }
 
-    /// Notes that writes were applied at the time `end`, which may have passed. The machine has done this much
-    /// `work` since their `start`.
+    /// Notes that writes were applied at the time `end`, which may have passed. The machine has done this
+    /// much `work` since their `start`.
     pub(super) fn on_finished(
         &mut self,
         writes: usize,
