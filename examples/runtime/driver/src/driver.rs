@@ -39,7 +39,6 @@ use crate::parts::health::machine::MachineHealth;
 use crate::parts::health::reporting::Reporting;
 use crate::parts::health::stages::Stages;
 use crate::parts::leadership::Leadership;
-use crate::parts::leadership::lost_appends::LostAppends;
 use crate::parts::leadership::succession::Succession;
 use crate::parts::leadership::transfers::Transfers;
 use crate::parts::listing::Listing;
@@ -119,7 +118,6 @@ pub(crate) struct Driver {
     leadership: Leadership,
     transfers: Transfers,
     succession: Succession,
-    lost_appends: LostAppends,
 
     // The health.
     stages: Stages,

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 /// The longest pause that raft-kv may cause, in seconds.
 const MAX_PAUSE: f64 = 5.0;
+/// The same if only large packets are lost. The core gives way within five election timeouts, and a client
+/// may need one more timeout of its own after the election.
+const MAX_STALL: f64 = 7.0;
 /// The time in which raft-kv must replace a slow or stuck leader, in seconds.
 const MAX_SUCCESSION: f64 = 15.0;
 
@@ -88,14 +91,15 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Returns the first limit that raft-kv exceeds.
     pub(crate) fn violation(&self, case: Case) -> Option<String> {
+        let max_pause = if case.fault == Fault::LargePackets { MAX_STALL } else { MAX_PAUSE };
         if case.system == System::Etcd {
             None
         } else if let Some(detected) = self.detected {
             (!detected).then(|| "the different histories weren't detected".to_owned())
         } else if self.lost > 0 {
             Some(format!("{} acknowledged writes are lost", self.lost))
-        } else if self.pause > MAX_PAUSE {
-            Some(format!("clients waited {:.1} s (limit {MAX_PAUSE} s)", self.pause))
+        } else if self.pause > max_pause {
+            Some(format!("clients waited {:.1} s (limit {max_pause} s)", self.pause))
         } else if self.manual_steps > 0 {
             Some(format!("{} manual steps were needed", self.manual_steps))
         } else if case.needs_successor() && self.succession.is_none_or(|time| time > MAX_SUCCESSION) {

@@ -209,14 +209,6 @@ impl Driver {
         followers(progress, has_policy, is_isolated, &self.raft, &self.roster, peers, self.ticks)
     }
 
-    pub(super) fn watch_appends(&mut self) {
-        if self.leadership.has_policy() {
-            let mut appends = std::mem::take(&mut self.lost_appends);
-            appends.tick(&self.raft, self.leadership.period(), |peers| self.followers(peers, &self.peers));
-            self.lost_appends = appends;
-        }
-    }
-
     pub(super) fn replace_leader(&mut self) {
         let may_begin = self.leadership.has_policy() && !self.succession.has_begun();
         self.succession.tick(&mut self.raft, &self.roster, &self.peers, self.group, self.ticks);

@@ -55,7 +55,6 @@ impl Driver {
         if self.leadership.tick(self.raft.leads(), &own, self.peers.reports()) {
             self.transfer_if_due(&own);
         }
-        self.watch_appends();
         self.complete_address_book();
         self.maintain_list();
         self.notice_disuse();
@@ -115,9 +114,6 @@ impl Driver {
         let from = message.from;
         self.clock.on_message(from);
         self.peers.on_message(from, self.ticks);
-        if self.lost_appends.ignores(&message, &self.raft) {
-            return;
-        }
         if !self.check_initial_voters(&message) {
             return;
         }
@@ -229,7 +225,6 @@ impl Driver {
         if let Some(snapshot) = &ready.snapshot {
             self.snapshots.on_received(snapshot);
         }
-        self.lost_appends.withhold_pre_votes(&mut ready.messages);
         self.trace.sending(&ready.messages);
         let batch = WriteBatch {
             group: self.group,

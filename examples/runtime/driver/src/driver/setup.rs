@@ -21,7 +21,6 @@ use crate::parts::forwarding::screening::Screening;
 use crate::parts::health::machine::MachineHealth;
 use crate::parts::health::reporting::Reporting;
 use crate::parts::health::stages::Stages;
-use crate::parts::leadership::lost_appends::LostAppends;
 use crate::parts::leadership::succession::Succession;
 use crate::parts::leadership::transfers::Transfers;
 use crate::parts::leadership::{LeaderPolicy, Leadership};
@@ -122,7 +121,6 @@ impl Driver {
             capacities: Capacities::default(),
             leadership: Leadership::new(raft.inspect().config().election_ticks),
             succession: Succession::default(),
-            lost_appends: LostAppends::default(),
             divergence: Divergence::default(),
             digests: Digests::default(),
             late_snapshot: LateSnapshot::default(),

@@ -3,7 +3,6 @@
 //! Times are in ticks. Constants are in periods, as in a [`Report`].
 
 pub(crate) mod followers;
-pub(crate) mod lost_appends;
 mod policy;
 pub(crate) mod succession;
 #[cfg(test)]

@@ -57,13 +57,13 @@ impl Cluster {
 #[test]
 fn leadership_leaves_a_preferred_node_while_it_has_a_problem() {
     let full: fn(&mut Cluster, bool) = |it, on| it.driver(1).disk_full(on);
-    for (fault, limit) in cases::among([
+    for (fault, limit) in [
         (full, 1),
         (|it, on| it.hang_machine(1, on), 4 * SECOND),
         (|it, on| it.set_sync_time(1, if on { 3..=3 } else { 0..=0 }), 8 * SECOND),
         (|it, on| it.set_sync_time(1, if on { 15..=15 } else { 0..=0 }), 10 * SECOND),
         (|it, on| it.hang_disk(1, on), 4 * SECOND),
-    ]) {
+    ] {
         let mut cluster = preferring([2, 0, 1]);
         fault(&mut cluster, true);
         assert_eq!(cluster.next_leader(limit, Busy), Some(3));
@@ -75,12 +75,12 @@ fn leadership_leaves_a_preferred_node_while_it_has_a_problem() {
 }
 
 #[test]
-fn a_leader_whose_entries_get_lost_is_replaced_within_four_seconds() {
+fn a_leader_whose_entries_get_lost_is_replaced_within_six_seconds() {
     for phase in 0..SECOND {
         let mut cluster = preferring([2, 0, 1]);
         cluster.stays(phase, Busy);
         cluster.withhold(has_entries_of_first);
-        assert_eq!(cluster.next_leader(4 * SECOND, Busy), Some(3));
+        assert_eq!(cluster.next_leader(6 * SECOND, Busy), Some(3));
     }
 }
 
