@@ -16,9 +16,9 @@ use super::context::CatchUpRequest;
 use crate::report::Standing;
 use crate::storage::Storage;
 
-/// The progress of a follower that is catching up.
+/// A follower's wait for the fence that restores its full standing.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct CatchUp(Option<Box<Pending>>);
+pub(crate) struct FenceWait(Option<Box<Pending>>);
 
 /// A request that the follower has made.
 #[derive(Clone, Debug, Hash)]
@@ -30,7 +30,7 @@ struct Pending {
     index: Option<Index>,
 }
 
-impl CatchUp {
+impl FenceWait {
     /// Continues to catch up, if the node has to.
     #[inline]
     pub(crate) fn proceed<S: Storage>(&mut self, common: &mut Common<S>, leader: NodeId) {

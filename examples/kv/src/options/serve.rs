@@ -7,7 +7,7 @@ use clap::Args;
 use raft_kv_client::size;
 use raft_proto::NodeId;
 
-use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id, talk};
+use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id};
 use crate::access::Grant;
 
 /// Options of `raft-kv start` and `raft-kv bootstrap`.
@@ -145,7 +145,7 @@ pub(crate) struct ServeOptions {
 }
 
 /// Returns the host of `HOST:PORT`, unless it stands for all addresses, which no client can connect to.
-pub(super) fn host(addr: &str) -> Option<&str> {
+fn host(addr: &str) -> Option<&str> {
     let (host, _) = addr.rsplit_once(':')?;
     ip(host).is_none_or(|ip| !ip.is_unspecified()).then_some(host)
 }
@@ -229,7 +229,7 @@ impl ServeOptions {
     /// Returns a message for the user if they don't.
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.talk {
-            talk::check(self)?;
+            self.check_talk()?;
         }
         if self.raft_advertised().is_none() || (self.vouch && self.cluster.addr(self.id).is_none()) {
             let ids: Vec<String> = self.cluster.iter().map(|(id, _)| id.to_string()).collect();
@@ -284,6 +284,42 @@ impl ServeOptions {
             ));
         }
         self.tuning.check()
+    }
+
+    /// Checks that the talk's cluster is on this machine, and that the node has addresses of its own.
+    fn check_talk(&self) -> Result<(), String> {
+        let ServeOptions { id, http_addr: http, raft_addr: raft, cluster, .. } = self;
+        let advertised = self.advertise_raft_addr.as_deref().map(|addr| (id.get(), addr));
+        if let Some((other, addr)) =
+            cluster.iter().chain(advertised).find(|(_, addr)| !host(addr).is_some_and(is_local))
+        {
+            return Err(format!(
+                "node {other} is at {addr}, but the talk's command line accepts only loopback addresses, because \
+                 it creates a cluster in an empty directory. For several machines, run `raft-kv bootstrap` once \
+                 on each node, and then `raft-kv start`. To keep this node's data, only start it, with \
+                 `--data-dir={}`",
+                self.data_dir.display()
+            ));
+        }
+        let own = cluster
+            .addr(*id)
+            .ok_or_else(|| format!("--raft_id={id} is not among the nodes of --raft_cluster"))?;
+        let is_elsewhere = match own.parse::<SocketAddr>() {
+            Ok(own) if !raft.ip().is_unspecified() => own != *raft,
+            _ => !own.ends_with(&format!(":{}", raft.port())),
+        };
+        if is_elsewhere {
+            return Err(format!(
+                "--raft_addr is {raft}, but --raft_cluster says that node {id} is at {own}; each node needs its \
+                 own --raft_id, --raft_addr and --http_addr"
+            ));
+        }
+        match cluster.iter().find(|(_, addr)| *addr == http.to_string()) {
+            Some((other, _)) => Err(format!(
+                "--http_addr needs a port of its own: {http} is the Raft address of node {other}"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Describes the clients that must not get all permissions by accident. `certified` is an option that

@@ -1,12 +1,12 @@
 //! Follows the writes in flight, and the problems of the disk.
 
-mod catch_up;
+mod stored_standing;
 
 use raft_core::{RawNode, Standing, Storage, StorageError};
 use raft_proto::{HardState, Index};
 
 use crate::health::sync_times::SyncTime;
-use catch_up::CatchUp;
+use stored_standing::StoredStanding;
 
 use crate::parts::part::{Moment, Part};
 
@@ -43,7 +43,7 @@ pub(crate) struct DiskState {
     answered: u64,
     is_full: bool,
     room: Room,
-    catch_up: CatchUp,
+    stored_standing: StoredStanding,
     sync: SyncTime,
     /// After a failed read: the first index of the log, and the time until which the failure counts.
     unreadable: Option<(Option<Index>, u64)>,
@@ -55,12 +55,19 @@ pub(crate) struct DiskState {
 
 impl DiskState {
     pub(crate) fn new(standing: Standing) -> DiskState {
-        DiskState { catch_up: CatchUp::new(standing == Standing::CatchingUp), ..DiskState::default() }
+        DiskState {
+            stored_standing: StoredStanding::new(standing == Standing::CatchingUp),
+            ..DiskState::default()
+        }
     }
 
     /// Returns the node's standing, as far as it is durable.
     pub(crate) fn standing(&self, raft: &RawNode<impl Storage>) -> Standing {
-        if self.catch_up.is_over() { raft.inspect().basic_status().standing } else { Standing::CatchingUp }
+        if self.stored_standing.is_full() {
+            raft.inspect().basic_status().standing
+        } else {
+            Standing::CatchingUp
+        }
     }
 
     pub(crate) fn room(&self) -> Room {
@@ -135,14 +142,14 @@ impl DiskState {
             self.answered = now;
         }
         self.last_write = number;
-        state.iter().for_each(|state| self.catch_up.on_write(number, state));
+        state.iter().for_each(|state| self.stored_standing.on_write(number, state));
     }
 
     /// Notes that everything up to this write is durable. Returns the number of the last `Ready` that is
     /// done.
     pub(crate) fn on_persisted(&mut self, number: u64, now: u64) -> u64 {
         self.answered = now;
-        self.catch_up.on_persisted(number);
+        self.stored_standing.on_persisted(number);
         if number == self.last_write {
             self.last_write = 0;
         }

@@ -3,6 +3,9 @@
 //! Every line has `ts` (milliseconds since 1970, with a fraction), `level` and `msg`, which is a fixed
 //! string. Further keys hold the data. Logging never blocks a node: if the disk can't keep up, lines are
 //! dropped, and a later line gives their number.
+//!
+//! It doesn't use slog-async and slog-json, because the first waits without a limit for its last lines, so
+//! that a stalled pipe would keep a node from exiting, and the second repeats a key that two loggers set.
 
 use std::fmt;
 use std::fs::File;

@@ -6,23 +6,23 @@ use raft_proto::HardState;
 /// catch up again, and it needs a leader for that. So an operator who waits for full standing can stop
 /// another node.
 #[derive(Debug, Default)]
-pub(super) struct CatchUp {
-    is_stored: bool,
+pub(super) struct StoredStanding {
+    is_catching_up: bool,
     /// The write that ends it.
     ended_by: Option<u64>,
 }
 
-impl CatchUp {
+impl StoredStanding {
     /// Starts with the stored state.
-    pub(super) fn new(is_stored: bool) -> CatchUp {
-        CatchUp { is_stored, ended_by: None }
+    pub(super) fn new(is_catching_up: bool) -> StoredStanding {
+        StoredStanding { is_catching_up, ended_by: None }
     }
 
     /// Notes that the disk gets this state with a write.
     pub(super) fn on_write(&mut self, number: u64, state: &HardState) {
         if state.catching_up {
-            *self = CatchUp::new(true);
-        } else if self.is_stored {
+            *self = StoredStanding::new(true);
+        } else if self.is_catching_up {
             self.ended_by.get_or_insert(number);
         }
     }
@@ -30,12 +30,12 @@ impl CatchUp {
     /// Notes that everything up to this write is durable.
     pub(super) fn on_persisted(&mut self, number: u64) {
         if self.ended_by.is_some_and(|end| end <= number) {
-            *self = CatchUp::new(false);
+            *self = StoredStanding::new(false);
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        !self.is_stored
+    pub(super) fn is_full(&self) -> bool {
+        !self.is_catching_up
     }
 }
 
@@ -50,15 +50,15 @@ mod tests {
 
     /// The last writes before a power failure may be missing afterwards.
     #[test]
-    fn a_catch_up_is_over_once_that_is_on_disk() {
+    fn a_catch_up_is_full_once_that_is_on_disk() {
         let [me, leader] = [1, 2].map(|number| NodeId::new(number).unwrap());
         let config = Config::new(me, 1);
         let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([me, leader])).unwrap();
-        let mut catch_up = CatchUp::new(false);
+        let mut stored_standing = StoredStanding::new(false);
         let mut receive = |node: &mut RawNode<MemoryStorage>, body| {
             node.step(Message { from: leader, to: me, term: Term::new(1), body }).unwrap();
             let ready = node.ready();
-            catch_up.on_write(ready.number, &ready.hard_state.unwrap());
+            stored_standing.on_write(ready.number, &ready.hard_state.unwrap());
             ready
         };
         let entry = Entry { term: Term::new(1), index: Index::new(1), payload: Payload::default() };
@@ -73,10 +73,10 @@ mod tests {
         let reply = ReadIndexReply { id: asked.id, context: asked.context, index: Index::new(1) };
         let caught_up = receive(&mut node, Body::ReadIndexReply(reply));
         assert_eq!(node.inspect().basic_status().standing, Standing::Full);
-        assert!(!catch_up.is_over());
-        catch_up.on_persisted(appended.number);
-        assert!(!catch_up.is_over());
-        catch_up.on_persisted(caught_up.number);
-        assert!(catch_up.is_over());
+        assert!(!stored_standing.is_full());
+        stored_standing.on_persisted(appended.number);
+        assert!(!stored_standing.is_full());
+        stored_standing.on_persisted(caught_up.number);
+        assert!(stored_standing.is_full());
     }
 }
