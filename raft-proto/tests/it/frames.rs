@@ -124,6 +124,17 @@ fn a_retained_command_pins_one_block() {
 }
 
 #[test]
+fn an_unshared_frame_pins_only_itself() {
+    let (stream, mut kept) = (stream_of(&vec![Bytes::from("a frame"); 100]), Bytes::new());
+    let memory = measure(|| {
+        let (mut reader, mut rest) = (FrameReader::default().unshared(), &stream[..]);
+        (0..50).for_each(|_| kept = next(&mut reader, &mut rest, usize::MAX).unwrap());
+    });
+    assert_eq!(kept, "a frame");
+    assert!(memory.bytes_current as usize <= kept.len() + FEW_WORDS, "{memory:?}");
+}
+
+#[test]
 fn the_memory_of_an_incomplete_frame_follows_the_bytes_that_arrived() {
     for arrived in [0, 1, 64 << 10, 100_000, 1 << 20] {
         let mut stream = (DEFAULT_FRAME_LIMIT as u32).to_be_bytes().to_vec();

@@ -62,10 +62,6 @@ impl Identity {
     /// Checks a node that connects now. Unlike [`check`](Identity::check), this relies on what the other node
     /// says about its present state.
     pub fn admit(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
-        // This comes first, because such a node couldn't read any other refusal.
-        if !other.reads_codes {
-            return Err(Refusal::Outdated(other.id));
-        }
         self.check(other, known)?;
         if !known.has_had_leader && known.is_older_than(other) {
             return Err(Refusal::OlderCopy { own: self.id, witness: other.id });
@@ -86,16 +82,11 @@ impl Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn identity() -> Identity {
-        let identity = r#"{"cluster":"","id":2,"directory":2,"process":2,"addr":"","service_addr":"",
-            "commands":2,"relays":true}"#;
-        serde_json::from_str(identity).unwrap()
-    }
+    use crate::fixtures::identity;
 
     #[test]
     fn other_voters_are_a_change_even_with_the_same_book() {
-        let (own, mut known, book) = (identity(), Known::default(), Default::default());
+        let (own, mut known, book) = (identity(2), Known::default(), Default::default());
         let state = raft_proto::ConfState::of_voters([own.id]);
         assert_eq!([(); 2].map(|()| known.set_members(&own, &state, &book)), [true, false]);
     }

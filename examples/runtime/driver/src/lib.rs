@@ -22,6 +22,7 @@
 //! |---|---|---|
 //! | `simulation` | no | adds the module `simulation` and `DiskStorage::simulated`; for dev-dependencies |
 
+mod addresses;
 mod answer;
 mod applier;
 pub mod backup;
@@ -68,6 +69,7 @@ pub mod internal {
     pub use raft_disk::internal::members;
     pub use raft_disk::internal::platform::{self, needs_open_files};
 
+    pub use crate::addresses::{Addresses, Target};
     pub use crate::applier::{AnyMachine, NewMachine, Progress, SnapshotJob};
     pub use crate::backup::format::Writer as BackupWriter;
     pub use crate::machine::Untyped;

@@ -193,7 +193,7 @@ impl Repair {
     }
 
     /// Returns the requests to send to a peer when it connects, in case it leads a group that has removed
-    /// this node and so doesn't contact it. Send none to a peer with [protocol](crate::driver::PROTOCOL) 0.
+    /// this node and so doesn't contact it.
     pub(crate) fn requests(&mut self, to: NodeId) -> Vec<(GroupId, Message)> {
         self.expects_list = true;
         self.unconfirmed().map(|group| (group, self.request(to))).collect()

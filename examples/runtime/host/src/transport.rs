@@ -32,7 +32,6 @@
 //! * [`observer`]: the connections of a node that waits for its repair
 //! * [`peer`]: the state of another node
 //! * [`network`]: dialling and accepting, which the tests replace to run in virtual time
-//! * [`addresses`]: the addresses of another node
 //! * [`inbox`]: the state of the snapshots that this node receives
 //! * [`streamed`]: snapshots of a state machine on disk, which have no file at the sender
 //! * [`faults`]: disturbs and observes the messages, for tests and demonstrations
@@ -45,7 +44,6 @@
 //! * [`tls`]: encryption with mutual TLS
 //! * [`stream`]: the byte stream of a connection
 
-mod addresses;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]

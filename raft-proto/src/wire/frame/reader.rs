@@ -50,11 +50,14 @@ const FIRST_ALLOCATION: usize = 64 << 10;
 /// frame has a buffer of exactly its length.
 ///
 /// * **A frame, or any slice of it, pins at most 4 KiB or the frame's length**, whichever is more, plus a few
-///   words. A decoded command is such a slice. Copy a small command if your state machine keeps it for long.
+///   words. A decoded command is such a slice. If your state machine keeps small commands for long, copy
+///   them, or use an [`unshared`](Self::unshared) reader.
 /// * **A length prefix alone allocates at most 64 KiB.** Beyond that, the buffer of an incomplete frame is at
 ///   most twice as long as the bytes that have arrived.
 pub struct FrameReader {
     limit: usize,
+    /// The length of the longest frame that is cut from a block.
+    max_shared: usize,
     part: Part,
     /// The number of bytes of `part` that have arrived. It is less than `end`.
     filled: usize,
@@ -93,12 +96,20 @@ impl FrameReader {
     pub fn with_limit(limit: usize) -> FrameReader {
         FrameReader {
             limit: capped(limit),
+            max_shared: MAX_SHARED,
             part: Part::Prefix([0; PREFIX]),
             filled: 0,
             end: PREFIX,
             block: BytesMut::new(),
             refusal: None,
         }
+    }
+
+    /// Gives each frame a buffer of its own, so that a retained slice pins no other frame. This costs an
+    /// allocation for each small frame.
+    #[must_use]
+    pub fn unshared(self) -> FrameReader {
+        FrameReader { max_shared: 0, ..self }
     }
 
     /// Returns the space for the next bytes of the stream. It is never empty, and stays within one frame.
@@ -167,7 +178,7 @@ impl FrameReader {
         if len == 0 {
             return Ok(Some(Bytes::new()));
         }
-        if len <= MAX_SHARED {
+        if len <= self.max_shared {
             if self.block.len() < len {
                 self.block = BytesMut::zeroed(BLOCK);
             }

@@ -87,7 +87,7 @@ impl Driver {
         }
         match proposed.map_err(WriteError::NotProposed)? {
             Proposal::Appended { term, first, .. } => Ok(LogPosition::new(term, first)),
-            // The core doesn't say what becomes of a proposal that it forwards.
+            // The driver forwards writes itself, and doesn't follow those that the core forwards.
             Proposal::Forwarded { .. } => Err(WriteError::Unknown("the write was forwarded to another node")),
         }
     }
@@ -177,7 +177,7 @@ impl Driver {
     }
 
     /// Asks another node for its [`NodeHealth`](crate::health::NodeHealth), as JSON. An error means that it
-    /// isn't connected, or has version 0 of the [protocol](super::PROTOCOL).
+    /// isn't connected.
     pub(crate) fn inquire(&mut self, node: NodeId, answer: CallAnswer) {
         self.ask(node, |id| Relay::Inquiry { id }, answer);
     }

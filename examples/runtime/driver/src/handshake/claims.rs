@@ -60,10 +60,8 @@ mod tests {
     fn stops(is_first_start: bool, voters: usize, all: &[[u64; 4]]) -> bool {
         let mut claims = Claims::new(is_first_start);
         all.iter().any(|[cluster, id, theirs, own]| {
-            let other = serde_json::json!({ "cluster": "", "cluster_uid": cluster, "id": id, "directory": 1,
-                "process": 1, "addr": "", "service_addr": "", "uptime_ms": theirs * 1000 });
-            let (other, own): (Identity, _) =
-                (serde_json::from_value(other).unwrap(), Duration::from_secs(*own));
+            let other = Identity { cluster_uid: Some(Uid(*cluster)), ..crate::fixtures::identity(*id) };
+            let (other, own) = (other.running_for(Duration::from_secs(*theirs)), Duration::from_secs(*own));
             assert_eq!(claims.on_refused(&other, own, voters), None, "this node was never its member");
             claims.on_refused(&Identity { your_directory: Some(Uid(9)), ..other }, own, voters).is_some()
         })

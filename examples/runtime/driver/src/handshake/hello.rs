@@ -38,7 +38,6 @@ pub struct Hello {
     pub from: Identity,
     pub to: NodeId,
     /// The address to which the node has connected.
-    #[serde(default)]
     pub dialled: Option<String>,
 }
 
@@ -71,7 +70,7 @@ impl Dispute {
     pub fn of_refused(refusal: &Refusal, own: NodeId) -> Option<Dispute> {
         match *refusal {
             Refusal::OlderCopy { witness, .. } => Some(Dispute::OlderCopy(witness)),
-            Refusal::ByPeer(Rejection::Coded { code, node, .. }) => match code {
+            Refusal::ByPeer(Rejection { code, node, .. }) => match code {
                 Code::Retired if node == own => Some(Dispute::Retired),
                 Code::Cloned if node == own => Some(Dispute::Cloned),
                 Code::Successor => Some(Dispute::Replaced(node)),
@@ -99,10 +98,16 @@ pub fn decode<T: DeserializeOwned>(mut frame: Bytes) -> Result<T, Refusal> {
         return Err(Refusal::NotThisProtocol);
     }
     match frame.try_get_u16() {
-        Ok(VERSION) => serde_json::from_slice(&frame).map_err(|_| Refusal::NotThisProtocol),
+        Ok(VERSION) => from_json(&frame),
         Ok(version) => Err(Refusal::Version(version)),
         Err(_) => Err(Refusal::NotThisProtocol),
     }
+}
+
+/// Decodes a step of a handshake, on either carrier.
+pub(crate) fn from_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Refusal> {
+    serde_json::from_slice(json)
+        .map_err(|error| if error.is_data() { Refusal::Outdated } else { Refusal::NotThisProtocol })
 }
 
 impl Hello {
@@ -178,35 +183,7 @@ mod tests {
     use raft_proto::ConfState;
 
     use super::*;
-
-    fn node(id: u64) -> NodeId {
-        NodeId::new(id).unwrap()
-    }
-
-    fn identity(id: u64) -> Identity {
-        let (addr, service_addr) = (format!("127.0.0.1:{id}"), format!("host:{id}"));
-        let (directory, process) = (Uid(id), Uid(0));
-        Identity {
-            cluster: "one".to_owned(),
-            cluster_uid: Some(Uid(7)),
-            founding: false,
-            your_directory: None,
-            your_stamp: None,
-            is_starting: false,
-            id: node(id),
-            directory,
-            process,
-            addr,
-            service_addr,
-            commands: 2,
-            silence_ms: 60_000,
-            uptime_ms: 0,
-            initial_voters: Vec::new(),
-            relays: true,
-            reads_codes: true,
-            protocol: crate::driver::PROTOCOL,
-        }
-    }
+    use crate::fixtures::{id as node, identity};
 
     /// Node 3 had another data directory before.
     fn known() -> Known {
@@ -233,21 +210,23 @@ mod tests {
         buffer.freeze()
     }
 
+    /// The identity that 0.2.0 sends. Earlier releases lack `is_starting`.
+    fn released() -> serde_json::Value {
+        serde_json::json!({
+            "cluster": "one", "cluster_uid": 7, "founding": false, "your_directory": null, "your_stamp": null,
+            "is_starting": false, "id": 3, "directory": 3, "process": 0, "addr": "127.0.0.1:3",
+            "service_addr": "host:3", "commands": 2, "silence_ms": 60_000, "relays": true, "protocol": 2,
+            "reads_codes": true, "uptime_ms": 0, "initial_voters": [],
+        })
+    }
+
     #[test]
-    fn an_outdated_node_is_refused_with_the_version_to_upgrade_to() {
-        let mut old = serde_json::to_value(identity(3)).unwrap();
-        for field in
-            ["reads_codes", "protocol", "relays", "silence_ms", "commands", "founding", "your_directory"]
-        {
-            old.as_object_mut().unwrap().remove(field).unwrap();
-            let from: Identity = decode(encoded(&old)).unwrap();
-            let refusal = Welcome::Accepted(from.clone()).check(&identity(1), &known(), node(3)).unwrap_err();
-            assert!(refusal.to_string().contains("upgrade all nodes to 0.1.6 first"), "{refusal}");
-            // The outdated node logs the same words, which it can read only as a plain string.
-            let welcome = serde_json::to_value(Welcome::Refused(refusal.rejection(node(1)))).unwrap();
-            assert_eq!(welcome, serde_json::json!({ "Refused": refusal.to_string() }));
-            assert_eq!(Hello { from, ..hello(3, 1) }.check(&identity(1), &known()), Err(refusal));
-        }
+    fn the_last_release_is_understood_and_an_earlier_one_is_refused_with_the_remedy() {
+        assert_eq!(decode(encoded(&released())), Ok(Identity { protocol: 2, ..identity(3) }));
+        let mut earlier = released();
+        earlier.as_object_mut().unwrap().remove("is_starting");
+        let refusal = decode::<Identity>(encoded(&earlier)).unwrap_err();
+        assert!(refusal.to_string().contains("upgrade all nodes to 0.2.0 first"), "{refusal}");
     }
 
     #[test]
@@ -325,12 +304,12 @@ mod tests {
     #[test]
     fn a_welcome_from_a_wrong_node_is_refused() {
         let accepted =
-            |identity| Welcome::Accepted(identity).check(&super::tests::identity(1), &known(), node(3));
+            |identity| Welcome::Accepted(identity).check(&crate::fixtures::identity(1), &known(), node(3));
         assert_eq!(accepted(identity(3)), Ok(identity(3)));
         assert_eq!(accepted(identity(2)), Err(Refusal::WrongNode { wanted: node(3), found: node(2) }));
         assert!(matches!(accepted(in_other_cluster(3)), Err(Refusal::OtherCluster { .. })));
-        let refused: Welcome = serde_json::from_str(r#"{"Refused":"why"}"#).unwrap();
-        let told = refused.check(&identity(1), &known(), node(3));
-        assert_eq!(told, Err(Refusal::ByPeer(Rejection::Words("why".to_owned()))));
+        let rejection = Refusal::TooManyGuests.rejection(node(3));
+        let told = Welcome::Refused(rejection.clone()).check(&identity(1), &known(), node(3));
+        assert_eq!(told, Err(Refusal::ByPeer(rejection)));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The version of the whole protocol between nodes.
 pub const VERSION: u16 = 2;
 /// The oldest release with which this one can share a cluster.
-const OLDEST_PEER: &str = "0.1.6";
+const OLDEST_PEER: &str = "0.2.0";
 
 /// The reason for refusing a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub enum Refusal {
     NotThisProtocol,
     /// The other side uses another version of the protocol.
     Version(u16),
-    /// The other node has a protocol that this one no longer supports.
-    Outdated(NodeId),
+    /// The other side's handshake lacks a field that all supported releases send.
+    Outdated,
     /// The certificate belongs to another node.
     OtherCertificate(NodeId),
     /// The nodes belong to clusters with different names.
@@ -83,33 +83,30 @@ pub enum Code {
 
 /// A refusal as it travels to the refused node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum Rejection {
-    /// The text for the operator, and a fact about `node`.
-    Coded { reason: String, code: Code, node: NodeId },
-    /// Only the text for the operator. An [outdated](Refusal::Outdated) node can read no other form.
-    Words(String),
+pub struct Rejection {
+    /// The text for the operator.
+    pub reason: String,
+    /// A fact about `node`.
+    pub code: Code,
+    /// The node that the fact concerns.
+    pub node: NodeId,
 }
 
 impl Rejection {
-    /// Returns the text for the operator.
-    pub fn reason(&self) -> &str {
-        let (Rejection::Words(reason) | Rejection::Coded { reason, .. }) = self;
-        reason
-    }
-
     /// Returns whether the refusal states this fact about this node.
     pub fn says(&self, fact: Code, id: NodeId) -> bool {
-        matches!(self, Rejection::Coded { code, node, .. } if (*code, *node) == (fact, id))
+        (self.code, self.node) == (fact, id)
     }
 }
 
 impl Refusal {
+    /// The text before the reason that a peer has given.
+    pub const BY_PEER: &str = "the peer refused: ";
+
     /// Returns what the node `own` tells the refused node.
     pub fn rejection(&self, own: NodeId) -> Rejection {
         let reason = self.to_string();
         let (code, node) = match *self {
-            Refusal::Outdated(_) => return Rejection::Words(reason),
             Refusal::OtherData { .. } | Refusal::OwnHistory { .. } | Refusal::InRepair(_) => {
                 (Code::HasCluster, own)
             }
@@ -122,7 +119,7 @@ impl Refusal {
             Refusal::WrongNode { wanted, .. } => (Code::WrongNode, wanted),
             _ => (Code::Other, own),
         };
-        Rejection::Coded { reason, code, node }
+        Rejection { reason, code, node }
     }
 
     /// Returns whether the peer has refused, and states this fact about this node.
@@ -138,12 +135,11 @@ impl fmt::Display for Refusal {
             Refusal::Version(version) => {
                 write!(f, "protocol version {version} isn't supported (expected {VERSION})")
             }
-            Refusal::Outdated(id) => {
-                write!(
-                    f,
-                    "node {id} runs a version that is too old: upgrade all nodes to {OLDEST_PEER} first, or stop all nodes and upgrade them together"
-                )
-            }
+            Refusal::Outdated => write!(
+                f,
+                "one of the two nodes runs a version that is too old: upgrade all nodes to {OLDEST_PEER} first, \
+                 or stop all nodes and upgrade them together"
+            ),
             Refusal::OtherCluster { own: (id, own), other: (other_id, other) } => write!(
                 f,
                 "the nodes belong to different clusters: node {id} to \"{own}\", and node {other_id} to \"{other}\""
@@ -190,7 +186,7 @@ impl fmt::Display for Refusal {
             Refusal::SameId(id) => write!(f, "two nodes have the id {id}"),
             Refusal::Itself(id) => write!(f, "node {id} has connected to itself"),
             Refusal::TooManyGuests => f.write_str("too many nodes that aren't members are connected"),
-            Refusal::ByPeer(rejection) => write!(f, "the peer refused: {}", rejection.reason()),
+            Refusal::ByPeer(rejection) => write!(f, "{}{}", Refusal::BY_PEER, rejection.reason),
         }
     }
 }
@@ -235,6 +231,5 @@ mod tests {
         let says = |json| serde_json::from_str::<Rejection>(json).unwrap().says(Code::SameId, id(1));
         assert!(says(r#"{"reason":"","code":"same_id","node":1}"#));
         assert!(!says(r#"{"reason":"two nodes have the id 1","code":"later","node":1,"more":0}"#));
-        assert!(!says(r#""two nodes have the id 1""#));
     }
 }

@@ -35,7 +35,7 @@ pub struct MemberHealth {
     pub id: NodeId,
     /// Whether it is a voter in any group.
     pub votes: bool,
-    /// Its version of raft-driver. `None` if it doesn't respond, or is too old to tell.
+    /// Its version of raft-driver. `None` if it doesn't respond.
     pub version: Option<String>,
     /// The latest version of commands that it knows. `None` if it hasn't connected to a node that responds.
     pub command_version: Option<u32>,

@@ -2,7 +2,8 @@
 //!
 //! The table changes only when a command is applied, so it is the same on all nodes. Numbers are big-endian.
 //!
-//! Until the first [stamped](super::envelope) command, it behaves and is stored as on nodes of protocol 0.
+//! Until the first [stamped](super::envelope) command, it has no window and no digests, as in stored data
+//! of the first releases.
 //!
 //! ```text
 //! client      client (8 bytes), serial (8), index (8), flags (1), the digest (8) if 2, the output if 1

@@ -342,7 +342,6 @@ impl NodeSettings {
             silence_ms: 0,
             uptime_ms: 0,
             initial_voters: Vec::new(),
-            relays: true,
             reads_codes: true,
             protocol: PROTOCOL,
         })

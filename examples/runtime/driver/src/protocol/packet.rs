@@ -4,7 +4,7 @@
 //! nothing                                    the sender's process works
 //! group (8 bytes), 0, message in protobuf    a message of this group
 //! group (8 bytes), 1, term and index         the leader of this group stops its clock
-//! group (8 bytes), 2, relay                  only for a node that has announced its protocol
+//! group (8 bytes), 2, relay                  a forwarded request, its reply or a report
 //! ```
 //!
 //! Numbers are big-endian.

@@ -1,22 +1,17 @@
-//! Frames: a length of four bytes (big-endian), then that many bytes.
+//! Reads and writes raft-proto's frames on a connection.
 
 use std::io;
 
 use bytes::{Bytes, BytesMut};
 pub(super) use raft_driver::internal::invalid;
+use raft_proto::wire::{FrameError, FrameReader, FrameWriter};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The maximum size of a frame, in both directions. It has room for about a MiB of entries, or for a single
 /// entry of any accepted size.
 pub(crate) const MAX_FRAME: usize = 64 << 20;
 
-/// The number of bytes reserved before the content arrives. More would let a peer use up memory by merely
-/// announcing large frames.
-const FIRST_RESERVE: usize = 64 << 10;
-
 /// Reads the next frame. Returns `None` if the stream ended between two frames.
-///
-/// Each frame has its own buffer, so that keeping a part of one doesn't keep others in memory.
 ///
 /// # Errors
 /// Returns an error if the stream fails, ends within a frame, or announces a frame above `limit`.
@@ -24,53 +19,37 @@ pub(crate) async fn read_frame<R>(stream: &mut R, limit: usize) -> io::Result<Op
 where
     R: AsyncRead + Unpin,
 {
-    let mut length = [0; 4];
-    let mut have = 0;
-    while have < length.len() {
-        match stream.read(&mut length[have..]).await? {
-            0 if have == 0 => return Ok(None),
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            n => have += n,
+    // A state machine may keep its commands, which are slices of frames.
+    let mut reader = FrameReader::with_limit(limit).unshared();
+    loop {
+        let count = stream.read(reader.space()).await?;
+        match reader.advance(count) {
+            Ok(None) => {}
+            Ok(frame) => return Ok(frame),
+            Err(FrameError::Closed) => return Ok(None),
+            Err(FrameError::Truncated) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Err(error) => return Err(other_protocol(error).map_or_else(|| invalid(error), invalid)),
         }
     }
-    let length = match &length {
-        b"HTTP" => return Err(invalid("an HTTP server answers at this address")),
-        // The header of a TLS alert or handshake. As a length, it would exceed every limit.
-        [21 | 22, 3, ..] => return Err(invalid("the peer uses TLS: give this node its certificates too")),
-        _ => u32::from_be_bytes(length) as usize,
-    };
-    if length > limit {
-        return Err(invalid(format!("a frame of {length} bytes is too large (limit {limit})")));
-    }
-    let mut frame = BytesMut::with_capacity(length.min(FIRST_RESERVE));
-    while frame.len() < length {
-        let rest = (length - frame.len()) as u64;
-        if (&mut *stream).take(rest).read_buf(&mut frame).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(Some(frame.freeze()))
 }
 
-/// Appends a frame with the content that `write` produces. Appends nothing if the content is too large.
+/// Names the protocol whose first bytes were taken for a length.
+fn other_protocol(error: FrameError) -> Option<&'static str> {
+    let FrameError::TooLongToRead { len, .. } = error else { return None };
+    match &u32::try_from(len).ok()?.to_be_bytes() {
+        b"HTTP" => Some("an HTTP server answers at this address"),
+        // The header of a TLS alert or handshake.
+        [21 | 22, 3, ..] => Some("the peer uses TLS: give this node its certificates too"),
+        _ => None,
+    }
+}
+
+/// Appends a frame with the content that `write` produces.
 ///
 /// # Errors
-/// Returns the length of the content if it exceeds [`MAX_FRAME`].
-pub(crate) fn put_frame(buffer: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) -> Result<(), usize> {
-    let start = buffer.len();
-    buffer.extend_from_slice(&[0; 4]);
-    write(buffer);
-    let length = buffer.len() - start - 4;
-    match u32::try_from(length) {
-        Ok(prefix) if length <= MAX_FRAME => {
-            buffer[start..start + 4].copy_from_slice(&prefix.to_be_bytes());
-            Ok(())
-        }
-        Ok(_) | Err(_) => {
-            buffer.truncate(start);
-            Err(length)
-        }
-    }
+/// Returns an error if the content exceeds [`MAX_FRAME`]. The buffer is then unchanged.
+pub(crate) fn put_frame(buffer: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) -> io::Result<()> {
+    FrameWriter::with_limit(MAX_FRAME).put_with(buffer, write).map_err(invalid)
 }
 
 #[cfg(test)]
@@ -87,14 +66,6 @@ mod tests {
         ] {
             assert_eq!(read_frame(&mut &input[..], 10).await.unwrap_err().kind(), kind, "{input:?}");
         }
-    }
-
-    #[test]
-    fn an_oversized_frame_is_not_written() {
-        let mut buffer = BytesMut::from(&b"before"[..]);
-        let put = put_frame(&mut buffer, |buffer| buffer.resize(buffer.len() + MAX_FRAME + 1, 0));
-        assert_eq!(put, Err(MAX_FRAME + 1));
-        assert_eq!(buffer, b"before"[..]);
     }
 
     #[tokio::test]

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_driver::internal::Target;
 use raft_driver::internal::handshake::hello::Purpose;
 use raft_driver::internal::handshake::{Identity, Refusal};
 use raft_driver::internal::{Found, Link};
 use raft_proto::NodeId;
 use tokio::time::{sleep, timeout};
 
-use super::addresses::Target;
 use super::outgoing::dial;
 use super::peer::{Peer, PeerLink};
 use super::state::Transport;

@@ -151,8 +151,7 @@ async fn handshake(
             Err(refusal) => Welcome::Refused(refusal.rejection(transport.own.id)),
         };
         let mut buffer = BytesMut::new();
-        put_frame(&mut buffer, |buffer| hello::encode(&welcome, buffer))
-            .map_err(|_| io::ErrorKind::InvalidData)?;
+        put_frame(&mut buffer, |buffer| hello::encode(&welcome, buffer))?;
         stream.write_all(&buffer).await?;
         stream.flush().await?;
     }

@@ -207,9 +207,9 @@ impl Connection {
             && let Some(packet) = self.packets.pop_front()
         {
             if !is_outdated(&packet)
-                && let Err(length) = put_frame(&mut self.frames, |frames| packet.encode(frames))
+                && let Err(error) = put_frame(&mut self.frames, |frames| packet.encode(frames))
             {
-                error!(self.log, "message too large to send"; "bytes" => length,
+                error!(self.log, "message too large to send"; "reason" => %error,
                     "remedy" => "write smaller commands, because the peer can't catch up past this one");
             }
         }

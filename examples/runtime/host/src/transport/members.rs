@@ -33,13 +33,7 @@ impl Transport {
         }
         for id in peers.members.clone() {
             let peer = self.dial(peers, id);
-            let mut addresses = peer.addresses();
-            let booked = book.addr(id).map(str::to_owned);
-            if addresses.booked != booked {
-                // The change is newer than the earlier address that the node told.
-                addresses.told = None;
-                addresses.booked = booked;
-                drop(addresses);
+            if peer.addresses().set_booked(book.addr(id)) {
                 peer.wake();
             }
         }
@@ -64,7 +58,7 @@ impl Transport {
 
     /// Takes over the address that a node told.
     pub(super) fn told(peer: &Peer, identity: &Identity) {
-        peer.addresses().told = Some(identity.addr.clone());
+        peer.addresses().set_told(&identity.addr);
         peer.wake();
     }
 

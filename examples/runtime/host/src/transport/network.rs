@@ -11,12 +11,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use raft_driver::internal::Target;
 use raft_proto::NodeId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use super::addresses::Target;
 use super::signs;
 use super::stream::{Connection, Stream};
 use super::tls::{PeerCertificate, Tls};

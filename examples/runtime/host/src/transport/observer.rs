@@ -158,7 +158,7 @@ async fn dial(hello: &Hello, tls: Option<&Tls>, addr: &str) -> io::Result<(Strea
         let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         match hello::decode(frame)? {
             Welcome::Accepted(peer) => Ok((stream, peer)),
-            Welcome::Refused(rejection) => Err(invalid(rejection.reason())),
+            Welcome::Refused(rejection) => Err(invalid(rejection.reason)),
         }
     };
     timeout(TIMEOUT, handshake).await?
@@ -173,7 +173,7 @@ async fn send_all(stream: &mut Stream, packets: Vec<Packet>) -> io::Result<()> {
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), write: impl FnOnce(&mut BytesMut)) -> io::Result<()> {
     let mut buffer = BytesMut::new();
-    put_frame(&mut buffer, write).map_err(|_| io::ErrorKind::InvalidData)?;
+    put_frame(&mut buffer, write)?;
     stream.write_all(&buffer).await?;
     stream.flush().await
 }

@@ -9,12 +9,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use raft_driver::internal::handshake::hello::{self, Dispute, Hello, MAX_HELLO, Purpose, Welcome};
 use raft_driver::internal::handshake::{Identity, Outage, Refusal};
-use raft_driver::internal::{Packet, PeerEvent};
+use raft_driver::internal::{Packet, PeerEvent, Target};
 use slog::{Logger, info};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
-use super::addresses::Target;
 use super::frame::{put_frame, read_frame};
 use super::lane::WRITE;
 use super::peer::Peer;
@@ -51,8 +50,9 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
                     // Sending fails only if the node has stopped.
                     let _ = transport.events.send(event).await;
                 }
-                peer.addresses().set_current(target);
-                info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
+                let addr = target.as_ref().map(|target| target.addr.as_str());
+                info!(log, "connected to a peer"; "addr" => addr, "lane" => ?purpose);
+                peer.set_reached(target);
                 let signs = Signs::agreed(transport.own.silence_ms, identity.silence_ms);
                 let (reader, writer) = tokio::io::split(stream);
                 let is_outdated = |packet: &Packet| peer.is_outdated(packet);
@@ -128,8 +128,7 @@ pub(super) async fn dial(
             dialled: Some(target.addr.clone()),
         };
         let mut buffer = BytesMut::new();
-        put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer))
-            .map_err(|_| io::ErrorKind::InvalidData)?;
+        put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer))?;
         stream.write_all(&buffer).await?;
         let welcome = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let welcome = hello::decode::<Welcome>(welcome)?;

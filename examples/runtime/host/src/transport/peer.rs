@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use raft_driver::internal::Packet;
-use raft_driver::internal::Transfers;
 use raft_driver::internal::handshake::hello::Purpose;
 use raft_driver::internal::handshake::{Identity, Outage};
+use raft_driver::internal::{Addresses, Packet, Target, Transfers};
 use raft_driver::{GroupId, Uid};
 use raft_proto::{Body, NodeId, Term};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use super::addresses::Addresses;
 use super::lane::Lane;
 
 /// Another node.
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     addresses: Mutex<Addresses>,
+    /// The address of the last successful connection.
+    reached: Mutex<Option<Target>>,
     pub(super) control: Lane,
     pub(super) appends: Lane,
     /// The highest term of the messages of each group for this peer. Entries of earlier terms needn't be sent
@@ -94,6 +94,7 @@ impl Peer {
         Peer {
             id,
             addresses: Mutex::new(Addresses::new(configured)),
+            reached: Mutex::default(),
             control: Lane::default(),
             appends: Lane::default(),
             terms: Mutex::default(),
@@ -113,7 +114,7 @@ impl Peer {
     pub(super) fn link(&self) -> PeerLink {
         PeerLink {
             id: self.id.get(),
-            raft_addr: self.addresses().current(),
+            raft_addr: self.target().map(|target| target.addr),
             service_addr: self.service_addr(),
             member: self.member.load(Ordering::Acquire),
             connected: self.control.is_connected() && self.appends.is_connected(),
@@ -143,6 +144,17 @@ impl Peer {
 
     pub(super) fn addresses(&self) -> MutexGuard<'_, Addresses> {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_reached(&self, target: Option<Target>) {
+        *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = target;
+    }
+
+    /// Returns the address at which this node is connected to the peer, or else the first one to try.
+    pub(super) fn target(&self) -> Option<Target> {
+        let is_connected = self.control.is_connected() || self.appends.is_connected();
+        let reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        reached.filter(|_| is_connected).or_else(|| self.addresses().choose(0))
     }
 
     pub(super) fn streaming(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {

@@ -169,13 +169,13 @@ async fn stream(
         let end = source.produce(skipped, send).map(|()| Bytes::new());
         let _ = waiter.wait(chunks.send(end));
     });
-    let target = peer.addresses().target().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let target = peer.target().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let (stream, identity) = dial(transport, peer, Purpose::Snapshot, &target).await?;
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = Signs::agreed(transport.own.silence_ms, identity.silence_ms).expect(reader);
     let mut buffer = BytesMut::new();
     let packet = Packet::Message(group, message.clone());
-    put_frame(&mut buffer, |buffer| packet.encode(buffer)).map_err(too_long)?;
+    put_frame(&mut buffer, |buffer| packet.encode(buffer))?;
     write(&mut writer, &mut buffer).await?;
     let Answer::Continue(skipped) = within(STEP, answer(&mut reader)).await? else {
         return within(STEP, answer(&mut reader)).await.map(|_| 0);
@@ -206,17 +206,13 @@ async fn send_chunks(
     let mut buffer = BytesMut::new();
     loop {
         let chunk = chunks.recv().await.ok_or_else(|| io::Error::other("writing the state panicked"))??;
-        put_frame(&mut buffer, |buffer| buffer.extend_from_slice(&chunk)).map_err(too_long)?;
+        put_frame(&mut buffer, |buffer| buffer.extend_from_slice(&chunk))?;
         write(writer, &mut buffer).await?;
         if chunk.is_empty() {
             return Ok(());
         }
         sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
     }
-}
-
-fn too_long(length: usize) -> io::Error {
-    invalid(format!("a frame of {length} bytes is too large"))
 }
 
 fn late() -> io::Error {
@@ -281,8 +277,7 @@ async fn reply(writer: &mut (impl AsyncWrite + Unpin), answer: Result<Answer, &s
             buffer.put_u8(REFUSED);
             buffer.extend_from_slice(reason.as_bytes());
         }
-    })
-    .map_err(too_long)?;
+    })?;
     write(writer, &mut buffer).await
 }
 

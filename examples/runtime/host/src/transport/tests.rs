@@ -51,7 +51,8 @@ fn seconds(seconds: u64) -> Duration {
 fn identity(number: u64) -> Identity {
     let fields = serde_json::json!({
         "cluster": "one", "id": number, "directory": number, "process": number, "addr": addr(number),
-        "service_addr": "", "commands": 1, "silence_ms": 3_000, "reads_codes": true,
+        "service_addr": "", "commands": 1, "silence_ms": 3_000, "reads_codes": true, "protocol": 2,
+        "founding": false, "is_starting": false, "uptime_ms": 0, "initial_voters": [],
     });
     serde_json::from_value(fields).unwrap()
 }

@@ -6,7 +6,7 @@ use raft_driver::Machine;
 use raft_driver::disk::internal::Quarantine;
 use raft_driver::driver::Capacity;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
-use raft_driver::internal::handshake::{Refusal, Rejection};
+use raft_driver::internal::handshake::Refusal;
 use raft_driver::internal::{HostEvent, Query, Untyped, oneshot};
 use raft_proto::NodeId;
 use slog::warn;
@@ -55,10 +55,9 @@ impl<M: Machine> Host<M> {
     fn with_refusal(&self, mut health: NodeHealth) -> NodeHealth {
         let kinds = [ProblemKind::NoLeader, ProblemKind::Bootstrapping];
         if let Some(problem) = health.problems.iter_mut().find(|it| kinds.contains(&it.kind)) {
-            let prefix = Refusal::ByPeer(Rejection::Words(String::new())).to_string();
             let refusal = self.node.transport.links().into_iter().find_map(|link| {
                 let error = link.error?;
-                Some(format!("; node {} refuses it: {}", link.id, error.strip_prefix(&prefix)?))
+                Some(format!("; node {} refuses it: {}", link.id, error.strip_prefix(Refusal::BY_PEER)?))
             });
             problem.detail.extend(refusal);
         }

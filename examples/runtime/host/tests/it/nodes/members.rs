@@ -81,6 +81,16 @@ async fn a_removed_node_leaves_no_round_trips_in_the_metrics() {
 }
 
 #[tokio::test]
+async fn the_link_to_a_member_that_is_down_shows_its_new_address() {
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    stop(nodes.pop()).await;
+    until("the change", async || nodes[0].add_voter(id(3), site.addr(5)).await.is_ok()).await;
+    let address = || link(&nodes[0], 3).and_then(|link| link.raft_addr);
+    until("the new address", async || address().as_deref() == Some(site.addr(5))).await;
+    stop(nodes).await;
+}
+
+#[tokio::test]
 async fn nodes_that_move_in_turn_find_each_other_with_outdated_settings() {
     let (site, mut nodes) = cluster::<InMemory>(3).await;
     for (number, place) in [(2, 4), (3, 5)] {

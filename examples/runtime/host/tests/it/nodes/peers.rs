@@ -29,7 +29,8 @@ fn greeting(content: &Value) -> Vec<u8> {
 fn peer(site: &Site, number: usize) -> Value {
     json!({
         "cluster": "raft", "id": number, "directory": 1, "process": 1, "addr": site.addr(number),
-        "service_addr": "", "commands": 2, "silence_ms": 60_000, "reads_codes": true,
+        "service_addr": "", "commands": 2, "silence_ms": 60_000, "reads_codes": true, "protocol": 2,
+        "founding": false, "is_starting": false, "uptime_ms": 0, "initial_voters": [],
     })
 }
 
@@ -80,7 +81,7 @@ async fn a_peer_that_sends_invalid_messages_is_disconnected() {
     let (site, nodes, log) = without_third().await;
     let oversized = (65_u32 << 20).to_be_bytes().to_vec();
     for (purpose, bytes, reason) in [
-        ("Control", oversized, "a frame of 68157440 bytes is too large (limit 67108864)"),
+        ("Control", oversized, "a frame of 68157440 bytes (limit 67108864)"),
         ("Control", frame(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 8]), "malformed"),
         ("Control", heartbeat_reply(2, 1), "a message from node 2"),
         ("Snapshot", heartbeat_reply(3, 1), "not a snapshot"),
@@ -115,13 +116,14 @@ async fn a_new_connection_of_a_peer_replaces_the_old_one() {
 
 #[tokio::test]
 async fn an_outdated_peer_is_refused_and_both_sides_learn_what_to_do() {
-    const REMEDY: &str = "node 3 runs a version that is too old: upgrade all nodes to 0.1.6 first";
+    const REMEDY: &str =
+        "one of the two nodes runs a version that is too old: upgrade all nodes to 0.2.0 first";
     let (site, _nodes, log) = without_third().await;
     let mut outdated = peer(&site, 3);
-    outdated.as_object_mut().unwrap().remove("reads_codes");
+    outdated.as_object_mut().unwrap().remove("is_starting");
 
     let hello = greeting(&json!({ "purpose": "Control", "from": outdated, "to": 1 }));
     let response = rest(send(&site, &hello).await).await;
-    assert!(response.contains(&format!(r#"{{"Refused":"{REMEDY}"#)), "{response}");
+    assert!(response.contains(&format!(r#"{{"Refused":{{"reason":"{REMEDY}"#)), "{response}");
     log.shows(&["refused a connection", REMEDY]).await;
 }

@@ -13,7 +13,7 @@ use raft_disk::{GroupId, Uid};
 use raft_proto::{Body, Message, NodeId, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::handshake::{Identity, Rejection};
+use crate::handshake::{Identity, Rejection, hello};
 use crate::protocol::packet::{Packet, invalid};
 use crate::protocol::relay::Relay;
 
@@ -21,10 +21,9 @@ const VERSION: u8 = 1;
 
 const PACKET: u8 = 0;
 const GREETING: u8 = 1;
-const REFUSAL: u8 = 2;
 const CHUNK: u8 = 3;
 const RECEIPT: u8 = 4;
-const CODED_REFUSAL: u8 = 5;
+const REFUSAL: u8 = 5;
 
 /// A message from one [`Node`](crate::Node) to another. It names its sender, so your transport needs no
 /// handshake. Within a process, you can pass it on without encoding it.
@@ -131,13 +130,9 @@ impl Datagram {
                 // Numbers and strings can always be encoded.
                 out.put_slice(&serde_json::to_vec(greeting).unwrap_or_default());
             }
-            Content::Refusal(coded @ Rejection::Coded { .. }) => {
-                out.put_u8(CODED_REFUSAL);
-                out.put_slice(&serde_json::to_vec(coded).unwrap_or_default());
-            }
-            Content::Refusal(Rejection::Words(reason)) => {
+            Content::Refusal(rejection) => {
                 out.put_u8(REFUSAL);
-                out.put_slice(reason.as_bytes());
+                out.put_slice(&serde_json::to_vec(rejection).unwrap_or_default());
             }
             Content::Chunk(chunk) => {
                 out.put_u8(CHUNK);
@@ -179,9 +174,8 @@ fn decode(mut rest: Bytes) -> io::Result<Datagram> {
     let (sender, receiver) = (Uid(number(&mut rest)?), Uid(number(&mut rest)?));
     let content = match rest.try_get_u8().map_err(truncated)? {
         PACKET => Content::Packet(Packet::decode(rest)?.sent_by(from)?),
-        GREETING => Content::Greeting(serde_json::from_slice(&rest).map_err(invalid)?),
-        REFUSAL => Content::Refusal(Rejection::Words(String::from_utf8_lossy(&rest).into_owned())),
-        CODED_REFUSAL => Content::Refusal(serde_json::from_slice(&rest).map_err(invalid)?),
+        GREETING => Content::Greeting(hello::from_json(&rest)?),
+        REFUSAL => Content::Refusal(serde_json::from_slice(&rest).map_err(invalid)?),
         CHUNK => {
             let (group, transfer, offset) =
                 (GroupId(number(&mut rest)?), number(&mut rest)?, number(&mut rest)?);

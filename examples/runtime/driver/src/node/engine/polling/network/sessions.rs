@@ -13,6 +13,7 @@ use raft_proto::{ConfState, NodeId};
 use slog::Logger;
 
 use super::datagram::{Challenge, Content, Datagram, Greeting};
+use crate::addresses::Addresses;
 use crate::handshake::{Identity, MAX_GUESTS, Outage, Refusal};
 use crate::node::admin::runtime::Link;
 
@@ -23,9 +24,7 @@ const SESSION_TIMEOUTS: u64 = 10;
 
 #[derive(Default)]
 struct Peer {
-    /// The addresses that the peer has told, and that its membership change had.
-    told: Option<String>,
-    booked: Option<String>,
+    addresses: Addresses,
     greetings: usize,
     next_greeting: u64,
     /// The admitted process, and the address at which it has replied.
@@ -70,10 +69,17 @@ impl Sessions {
             self.members = self.configured.keys().copied().collect();
         }
         self.members.remove(&self.id);
-        for id in &self.members {
-            let peer = self.peers.entry(*id).or_insert_with(|| Peer { seen: self.now, ..Peer::default() });
-            peer.booked = book.addr(*id).map(str::to_owned);
+        for id in self.members.clone() {
+            self.peer(id).addresses.set_booked(book.addr(id));
         }
+    }
+
+    /// Returns the state of a peer, which is new if the peer was unknown.
+    fn peer(&mut self, id: NodeId) -> &mut Peer {
+        self.peers.entry(id).or_insert_with(|| {
+            let addresses = Addresses::new(self.configured.get(&id).cloned());
+            Peer { addresses, seen: self.now, ..Peer::default() }
+        })
     }
 
     /// Returns the admitted process of a peer.
@@ -101,8 +107,13 @@ impl Sessions {
                 return now - peer.seen <= SESSION_TIMEOUTS * self.timeout;
             }
             if now - peer.seen > self.timeout && (peer.session.is_some() || !is_starting) {
-                let addr = peer.told.as_ref().or(self.configured.get(id)).or(peer.booked.as_ref());
-                peer.outage.on_failure(*id, addr.map(String::as_str), "it doesn't respond", false, &self.log);
+                peer.outage.on_failure(
+                    *id,
+                    peer.addresses.preferred(),
+                    "it doesn't respond",
+                    false,
+                    &self.log,
+                );
             }
             due.extend((now >= peer.next_greeting).then_some(*id));
             true
@@ -113,14 +124,10 @@ impl Sessions {
     /// Begins a handshake. Each address of the peer has its turn.
     pub(super) fn greet(&mut self, id: NodeId, identity: Identity) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let all = [peer.told.as_ref(), self.configured.get(&id), peer.booked.as_ref()];
-        let Some(addr) = all.into_iter().cycle().skip(peer.greetings).take(all.len()).flatten().next() else {
-            return;
-        };
-        let addr = addr.clone();
-        peer.greetings = (peer.greetings + 1) % all.len();
+        let Some(target) = peer.addresses.choose(peer.greetings) else { return };
+        peer.greetings = peer.greetings.wrapping_add(1);
         peer.next_greeting = self.now + GREETING_TICKS;
-        self.greet_at(id, addr, identity);
+        self.greet_at(id, target.addr, identity);
     }
 
     pub(super) fn greet_at(&mut self, id: NodeId, addr: String, identity: Identity) {
@@ -132,10 +139,9 @@ impl Sessions {
     pub(super) fn links(&self) -> Vec<Link> {
         let link = |(id, peer): (&NodeId, &Peer)| {
             let session = peer.session.as_ref().filter(|_| peer.seen == self.now);
-            let known = peer.told.as_ref().or(peer.booked.as_ref()).or(self.configured.get(id));
             Link {
                 id: *id,
-                addr: session.map(|(_, addr)| addr.to_string()).or(known.cloned()),
+                addr: session.map(|(_, addr)| &**addr).or(peer.addresses.preferred()).map(str::to_owned),
                 service_addr: None,
                 process: session.map(|(identity, _)| identity.process),
                 is_connected: session.is_some(),
@@ -164,9 +170,10 @@ impl Sessions {
         }
         let (id, process, is_complete) = (identity.id, identity.process, answers.is_some());
         let addr: Arc<str> = answers.as_ref().map_or(&identity.addr, |it| &it.addr).as_str().into();
-        let peer = self.peers.entry(id).or_default();
-        peer.told = Some(identity.addr.clone());
-        peer.seen = self.now;
+        let now = self.now;
+        let peer = self.peer(id);
+        peer.addresses.set_told(&identity.addr);
+        peer.seen = now;
         if is_complete {
             peer.session = Some((identity, addr.clone()));
         }
@@ -187,7 +194,7 @@ impl Sessions {
     pub(super) fn on_refused(&mut self, id: NodeId, reason: &str) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.refusal = Some(reason.to_owned());
-            peer.outage.on_failure(id, self.configured.get(&id).map(String::as_str), reason, true, &self.log);
+            peer.outage.on_failure(id, peer.addresses.preferred(), reason, true, &self.log);
         }
     }
 
