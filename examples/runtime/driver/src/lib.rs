@@ -78,6 +78,8 @@ pub mod internal {
     pub use crate::node::admin::operation::{Operation, from_json};
     pub use crate::node::admin::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
     pub use crate::node::calls::memory::{RequestMemory, Reservation};
+    #[cfg(feature = "simulation")]
+    pub use crate::node::cluster::{Cluster, Site};
     pub use crate::node::engine::Engine;
     pub use crate::node::engine::hosted::{Handles, HostEvent, Query};
     pub use crate::node::error::caught;

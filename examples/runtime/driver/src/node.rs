@@ -22,6 +22,8 @@ pub(crate) mod files;
 #[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod state;
 
+#[cfg(feature = "simulation")]
+pub(crate) mod cluster;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,5 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
-mod cluster;
 mod copies;
 mod duplicates;
 mod first_start;
@@ -26,14 +25,14 @@ use raft_core::{ProposeError, ReadError, ReadMode};
 use raft_proto::Index;
 use tempfile::TempDir;
 
-use self::cluster::{Cluster, Site};
+use super::cluster::{Cluster, DELAY, Site};
 use super::engine::polling::network;
 use super::*;
 use crate::driver::{AdminError, Member};
 use crate::fixtures::{id, scratch};
 use crate::health::{ClusterHealth, ProblemKind};
 use crate::{Codec, MAX_COMMAND, RequestId, StateMachine, WriteError, WriteSnapshot, logging};
-use crate::{Fatal, GroupId, Machine};
+use crate::{Fatal, GroupId};
 
 const FIRST: GroupId = GroupId::FIRST;
 
@@ -65,14 +64,23 @@ impl StateMachine for Text {
     }
 }
 
-/// Real directories, and the warnings of all nodes.
+/// Real directories, and the warnings and datagrams of all nodes.
 struct Files {
+    /// Everything that was sent, with the number of its address.
+    sent: Vec<(u64, Bytes)>,
     tune: fn(&mut NodeSettings),
     log: (Sender<String>, Receiver<String>),
     dir: TempDir,
 }
 
 impl Site<Text> for Files {
+    fn carry(&mut self, _: Duration, to: u64, datagram: &Datagram) -> Option<Duration> {
+        let bytes = datagram.encode();
+        assert_eq!(&Datagram::decode(bytes.clone()).unwrap(), datagram);
+        self.sent.push((to, bytes));
+        Some(DELAY)
+    }
+
     fn restart(&mut self, node: Node<Text>, now: Duration) -> Node<Text> {
         node.restart(Text::default(), now).unwrap()
     }
@@ -82,7 +90,7 @@ type World = Cluster<Text, Files>;
 
 impl World {
     fn empty() -> World {
-        Cluster::on(Files { tune: |_| (), log: channel(), dir: scratch() })
+        Cluster::on(Files { sent: Vec::new(), tune: |_| (), log: channel(), dir: scratch() })
     }
 
     fn new(voters: u64) -> World {
@@ -122,6 +130,13 @@ impl World {
 
     fn start_with(&mut self, addr: u64, settings: NodeSettings) {
         self.nodes.insert(addr, Node::start(settings, Text::default(), self.now).unwrap());
+    }
+
+    /// Delivers copies of datagrams that were sent earlier.
+    fn replay(&mut self, copies: impl IntoIterator<Item = (u64, Bytes)>) {
+        for (to, bytes) in copies {
+            self.schedule(DELAY, to, Input::Datagram(Datagram::decode(bytes).unwrap()));
+        }
     }
 
     fn wipe(&mut self, node: u64) {
@@ -345,17 +360,15 @@ fn a_lone_voter_reports_that_another_cluster_claims_it() {
 #[test]
 fn the_late_greetings_of_a_dead_process_begin_no_session() {
     let mut world = World::new(3);
-    let late = world.sent.clone();
+    let late = world.site.sent.clone();
     world.nodes.remove(&3);
     world.run(15);
     world.start(3, 3);
     world.settle();
     world.nodes.remove(&3);
     world.run(3);
-    world
-        .sent
-        .extend(late.into_iter().filter(|(_, it)| Datagram::decode(it.clone()).unwrap().from() == id(3)));
-    (0..3).for_each(|_| world.step());
+    world.replay(late.into_iter().filter(|(_, it)| Datagram::decode(it.clone()).unwrap().from() == id(3)));
+    world.pass(4 * DELAY);
     assert!(world.nodes.values().all(|node| node.engine.connected(id(3)).is_none()));
 }
 
@@ -365,7 +378,7 @@ fn damaged_datagrams_are_refused_or_encode_to_the_same() {
     world.wipe(3);
     world.start(3, 3);
     world.settle();
-    for (_, intact) in world.sent.iter().cycle().take(20_000) {
+    for (_, intact) in world.site.sent.iter().cycle().take(20_000) {
         let mut bytes = intact.to_vec();
         bytes[rng.usize(..intact.len())] = rng.u8(..);
         bytes.truncate(rng.usize(..4 * intact.len()));

@@ -99,12 +99,12 @@ fn the_members_name_each_duplicate_while_it_runs_and_warn_at_each_incident() {
 fn a_restart_is_no_duplicate_however_late_the_packets_of_its_predecessor_arrive() {
     let mut world = World::new(3);
     let is_from_third = |(_, bytes): &&(u64, Bytes)| Datagram::decode(bytes.clone()).unwrap().from() == id(3);
-    let late = Vec::from_iter(world.sent.iter().rev().filter(is_from_third).take(20).cloned());
+    let late = Vec::from_iter(world.site.sent.iter().rev().filter(is_from_third).take(20).cloned());
     world.nodes.remove(&3);
     world.start(3, 3);
     let end = world.now + Duration::from_secs(8);
     while world.now < end {
-        world.sent.extend(late.clone());
+        world.replay(late.clone());
         let next = world.now + Duration::from_millis(200);
         world.until(|it| (it.now >= next).then_some(()));
     }

@@ -76,6 +76,27 @@ fn a_running_member_gets_another_address_only_if_it_responds_there_itself() {
 }
 
 #[test]
+fn a_member_that_gets_a_new_address_while_it_is_down_frees_its_old_one_and_is_reached() {
+    let mut world = World::new(3);
+    let (leader, moved) = world.settle();
+    let old = format!("node:{moved}");
+    world.nodes.remove(&moved);
+    world.run(3);
+    world.set_member(leader, member(moved, "node:9")).unwrap();
+    let mut settings = world.settings(4, 4);
+    settings.members.insert(4, old.clone());
+    settings.members.insert(moved, "node:9".to_owned());
+    world.start_with(moved, settings);
+    world.set_member(leader, member(4, &old)).unwrap();
+
+    let mut settings = world.settings(moved, 3);
+    settings.members.insert(moved, "node:9".to_owned());
+    world.start_with(9, settings);
+    world.settle();
+    assert_eq!(world.write(9, "a"), Ok(1));
+}
+
+#[test]
 fn the_wait_for_a_new_voter_lasts_as_long_as_its_progress() {
     let mut world = World::new(1);
     let start = world.now;
@@ -177,9 +198,9 @@ fn a_removal_waits_for_an_earlier_change_and_survives_losses_and_copies() {
     for removal in [4, 5].map(|node| world.begin(2, |done| Request::remove(id(node), done))) {
         world.until(|_| removal.try_recv().ok()).unwrap();
     }
-    let copies = world.sent.clone();
+    let copies = world.site.sent.clone();
     world.set_member(1, member(4, "node:4")).unwrap();
-    world.sent.extend(copies);
+    world.replay(copies);
     assert_eq!(world.members(1, 0), [vec![1, 2, 3, 4], vec![]]);
 }
 

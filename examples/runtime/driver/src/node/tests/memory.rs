@@ -24,7 +24,7 @@ fn history(seed: u64) -> Vec<(u64, Bytes)> {
         assert_eq!(world.read(node), Ok(10 * node as usize));
     }
     assert_eq!(std::fs::read_dir(&world.site.dir).unwrap().count(), 0);
-    std::mem::take(&mut world.sent)
+    std::mem::take(&mut world.site.sent)
 }
 
 #[test]

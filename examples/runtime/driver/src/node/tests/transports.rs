@@ -31,13 +31,12 @@ impl World {
         self.run(1);
         self.wipe(follower);
         self.start(follower, 3);
-        self.sent.clear();
-        self.arrived = 0;
+        self.site.sent.clear();
         (leader, follower)
     }
 
     fn bytes_sent(&self) -> usize {
-        self.sent.iter().map(|(_, bytes)| bytes.len()).sum()
+        self.site.sent.iter().map(|(_, bytes)| bytes.len()).sum()
     }
 }
 
@@ -58,9 +57,9 @@ fn a_forwarded_write_survives_the_loss_of_its_request_or_reply_and_late_copies()
         assert_eq!(world.write(follower, "a"), Ok(length));
         assert!(world.now - start < Duration::from_millis(300));
     }
-    let copies = world.sent.clone();
+    let copies = world.site.sent.clone();
     for seconds in [40, 1] {
-        world.sent.extend(copies.clone());
+        world.replay(copies.clone());
         world.run(seconds);
     }
     assert_eq!(world.read(follower), Ok(2));
@@ -131,7 +130,7 @@ fn no_datagram_exceeds_the_limit() {
     world.settle();
     let writes = [(); 15].map(|()| world.begin(follower, |done| Request::write(vec![1; 1_000], done)));
     writes.iter().for_each(|write| _ = world.until(|_| write.try_recv().ok()).unwrap());
-    assert!(world.sent.iter().all(|(_, bytes)| bytes.len() <= 4_096));
+    assert!(world.site.sent.iter().all(|(_, bytes)| bytes.len() <= 4_096));
 }
 
 #[test]

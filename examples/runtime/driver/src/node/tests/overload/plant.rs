@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use super::seams::{self, Guard};
 use crate::driver::LeaderPolicy;
 use crate::fixtures::{id, scratch};
-use crate::node::{Action, Input, Job, JobKind, Lane, Node, NodeSettings, Request};
+use crate::node::cluster::{Cluster, Site};
+use crate::node::{Datagram, Done, Input, Job, JobKind, Lane, Node, NodeSettings, Request};
 use crate::{GroupId, StateMachine, WriteSnapshot, logging};
 
 pub(super) const fn ms(millis: u64) -> Duration {
@@ -20,7 +21,7 @@ pub(super) const fn ms(millis: u64) -> Duration {
 }
 
 thread_local! {
-    /// The calls of `check` and of `apply` on the present node, since its machine's last job.
+    /// The calls of `check` and of `apply` that no node has been charged for yet.
     static CALLS: Cell<(u32, u32)> = const { Cell::new((0, 0)) };
 }
 
@@ -84,9 +85,11 @@ pub(super) struct Costs {
     pub(super) is_untimed: bool,
 }
 
-pub(super) struct Plant {
-    pub(super) nodes: Vec<Node<Count>>,
-    pub(super) now: Duration,
+/// A cluster whose methods number the nodes from zero.
+pub(super) type Plant = Cluster<Count, Equipment>;
+
+/// The machines and links of a plant.
+pub(super) struct Equipment {
     /// The timeouts of the writes, in turn.
     pub(super) timeouts: Vec<Duration>,
     pub(super) costs: Costs,
@@ -103,8 +106,7 @@ pub(super) struct Plant {
     tune: Box<dyn Fn(&mut NodeSettings)>,
     groups: Vec<GroupId>,
     rng: fastrand::Rng,
-    inputs: BTreeMap<(Duration, u64), (usize, Input<Count>)>,
-    scheduled: u64,
+    /// The calls of `check` and of `apply` on each node, since its machine's last job.
     calls: Vec<(u32, u32)>,
     /// The time until which each shared machine is busy, and the jobs that wait for it.
     machines: Vec<(Duration, VecDeque<Job>)>,
@@ -131,9 +133,7 @@ impl Plant {
         groups: u64,
         tune: Box<dyn Fn(&mut NodeSettings)>,
     ) -> Plant {
-        let mut plant = Plant {
-            nodes: Vec::new(),
-            now: Duration::ZERO,
+        let mut plant = Cluster::on(Equipment {
             timeouts: vec![ms(10_000)],
             costs,
             deaf: None,
@@ -145,166 +145,148 @@ impl Plant {
             tune,
             groups: (0..groups).map(GroupId).collect(),
             rng: fastrand::Rng::with_seed(1),
-            inputs: BTreeMap::new(),
-            scheduled: 0,
             calls: vec![(0, 0); voters],
             machines: (0..voters).map(|_| Default::default()).collect(),
             lanes: BTreeMap::new(),
             files: (scratch(), Guard::without_faults(1)),
-        };
+        });
         for node in 0..voters {
             plant.settings(node).bootstrap().unwrap();
             plant.start(node);
         }
         while plant.transfer_all(0) {
-            plant.run(ms(2_000));
+            plant.pass(ms(2_000));
         }
         // A service has had a few writes before it is overloaded.
         for node in (0..voters).filter(|_| !costs.is_untimed) {
             plant.ask(node, Request::write("", drop));
-            plant.run(ms(2_000));
+            plant.pass(ms(2_000));
         }
         plant
     }
 
     fn settings(&self, node: usize) -> NodeSettings {
-        let members = (1..=self.machines.len() as u64).map(|it| (it, format!("node:{it}")));
-        let dir = self.files.0.path().join(node.to_string());
+        let members = (1..=self.site.machines.len() as u64).map(|it| (it, format!("node:{it}")));
+        let dir = self.site.files.0.path().join(node.to_string());
         let mut settings = NodeSettings::new(node as u64 + 1, dir, members);
         (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
-        settings.election_ticks = self.costs.election_ticks.unwrap_or(settings.election_ticks);
-        settings.leader_policy = LeaderPolicy::new().priority((self.costs.prefers_first && node == 0).into());
-        settings.commit_on_followers = self.costs.precommits;
+        settings.election_ticks = self.site.costs.election_ticks.unwrap_or(settings.election_ticks);
+        settings.leader_policy =
+            LeaderPolicy::new().priority((self.site.costs.prefers_first && node == 0).into());
+        settings.commit_on_followers = self.site.costs.precommits;
         seams::stop_clock(&mut settings);
-        (self.tune)(&mut settings);
+        (self.site.tune)(&mut settings);
         settings
     }
 
     fn start(&mut self, node: usize) {
         let mut started = Node::start(self.settings(node), Count(0), self.now).unwrap();
-        for group in &self.groups[1..] {
-            started.add_group(*group, (1..=self.machines.len() as u64).map(id), Count(0)).unwrap();
+        for group in &self.site.groups[1..] {
+            started.add_group(*group, (1..=self.site.machines.len() as u64).map(id), Count(0)).unwrap();
         }
-        self.nodes.insert(node, started);
+        self.nodes.insert(node as u64 + 1, started);
     }
 
     /// Restarts a node, whose machines then replay their logs.
     pub(super) fn restart(&mut self, node: usize) {
-        self.inputs.retain(|_, (to, _)| *to != node);
-        self.machines[node] = Default::default();
-        self.nodes.remove(node);
+        self.discard(|to, _| to == node as u64 + 1);
+        self.site.machines[node] = Default::default();
+        self.nodes.remove(&(node as u64 + 1));
         self.start(node);
     }
 
     /// Asks for a node to lead all groups. Returns whether it lacks any.
     pub(super) fn transfer_all(&mut self, node: usize) -> bool {
-        let (to, mut groups) = (Some(id(node as u64 + 1)), self.groups.clone());
-        groups.retain(|group| self.nodes[node].view(*group).unwrap().leader != to);
+        let (to, mut groups) = (Some(id(node as u64 + 1)), self.site.groups.clone());
+        groups.retain(|group| self.node(node).view(*group).unwrap().leader != to);
         groups.iter().for_each(|group| self.ask(node, Request::transfer(to, drop).in_group(*group)));
         !groups.is_empty()
     }
 
     /// Returns the sum of all groups' terms.
     pub(super) fn terms(&self) -> u64 {
-        let term = |group| self.nodes.iter().map(|node| node.view(group).unwrap().term.get()).max();
-        self.groups.iter().copied().filter_map(term).sum()
+        let term = |group| self.nodes.values().map(|node| node.view(group).unwrap().term.get()).max();
+        self.site.groups.iter().copied().filter_map(term).sum()
     }
 
     /// Returns the number of groups that a node leads.
     pub(super) fn led_by(&self, node: usize) -> u64 {
-        let leaders = self.groups.iter().filter_map(|group| self.nodes[node].view(*group)?.leader);
+        let leaders = self.site.groups.iter().filter_map(|group| self.node(node).view(*group)?.leader);
         leaders.filter(|leader| *leader == id(node as u64 + 1)).count() as u64
     }
 
+    pub(super) fn node(&self, node: usize) -> &Node<Count> {
+        &self.nodes[&(node as u64 + 1)]
+    }
+
     pub(super) fn leader(&self) -> Option<NodeId> {
-        self.nodes[0].view(GroupId::FIRST)?.leader
+        self.node(0).view(GroupId::FIRST)?.leader
     }
 
     pub(super) fn ask(&mut self, node: usize, request: Request<Count>) {
-        self.schedule(self.now, node, Input::Request(request));
+        self.schedule(Duration::ZERO, node as u64 + 1, Input::Request(request));
+    }
+}
+
+impl Site<Count> for Equipment {
+    fn carry(&mut self, now: Duration, to: u64, datagram: &Datagram) -> Option<Duration> {
+        let (from, to) = (datagram.from().get() as usize - 1, to as usize - 1);
+        let Costs { has_one_lane, link_byte, delay, far, distance, .. } = self.costs;
+        let is_apart = datagram.lane() == Lane::Control && !has_one_lane;
+        let (busy, bytes) = (self.lanes.entry((from, to, is_apart)).or_default(), datagram.encode().len());
+        *busy = now.max(*busy) + link_byte * bytes as u32;
+        self.sent_bytes += bytes as u64;
+        self.sent_datagrams += 1;
+        let further =
+            far * u32::from(from == 2 || to == 2) + distance.map_or(Duration::ZERO, |of| of(from, to));
+        (self.mute != Some(from) && self.deaf != Some(to)).then_some(*busy - now + delay + further)
     }
 
-    fn schedule(&mut self, at: Duration, node: usize, input: Input<Count>) {
-        self.scheduled += 1;
-        self.inputs.insert((at, self.scheduled), (node, input));
-    }
-
-    pub(super) fn run(&mut self, time: Duration) {
-        let end = self.now + time;
-        while self.now < end {
-            while let Some(next) = self.inputs.first_entry().filter(|it| it.key().0 <= self.now) {
-                let (node, input) = next.remove();
-                self.nodes[node].handle(self.now, input);
-            }
-            for node in 0..self.nodes.len() {
-                CALLS.set(self.calls[node]);
-                self.poll(node);
-                self.run_machine(node);
-                self.calls[node] = CALLS.get();
-            }
-            let input = self.inputs.keys().next().map(|(at, _)| *at);
-            self.now =
-                self.nodes.iter().map(Node::next_deadline).chain(input).fold(end, Ord::min).max(self.now);
+    fn run(&mut self, now: Duration, number: u64, job: Job) -> Option<(Duration, Done)> {
+        let node = number as usize - 1;
+        if job.kind() == JobKind::Apply {
+            self.machines[node].1.push_back(job);
+            return None;
         }
+        let Costs { sync, slow_disks, disk_byte, .. } = self.costs;
+        let fixed = self.disks_stall_until.saturating_sub(now) + sync + slow_disks[node.min(2)];
+        let mut done = job.run();
+        Some((seams::time_sync(&mut done, |bytes| fixed + disk_byte * bytes).unwrap_or_default(), done))
     }
 
-    fn poll(&mut self, node: usize) {
-        while self.nodes[node].next_deadline() <= self.now
-            && let Some(action) = self.nodes[node].poll(self.now).unwrap()
-        {
-            match action {
-                Action::Send(_, datagram) => {
-                    let to = datagram.to().get() as usize - 1;
-                    let is_apart = datagram.lane() == Lane::Control && !self.costs.has_one_lane;
-                    let busy = self.lanes.entry((node, to, is_apart)).or_default();
-                    let bytes = datagram.encode().len() as u32;
-                    *busy = self.now.max(*busy) + self.costs.link_byte * bytes;
-                    let arrival = *busy + self.costs.delay + self.costs.far * u32::from(node == 2 || to == 2);
-                    let arrival = arrival + self.costs.distance.map_or(Duration::ZERO, |of| of(node, to));
-                    self.sent_bytes += u64::from(bytes);
-                    self.sent_datagrams += 1;
-                    if self.mute != Some(node) && self.deaf != Some(to) {
-                        self.schedule(arrival, to, Input::Datagram(datagram));
-                    }
-                }
-                Action::Run(job) if job.kind() == JobKind::Apply => self.machines[node].1.push_back(job),
-                Action::Run(job) => {
-                    let Costs { sync, slow_disks, disk_byte, .. } = self.costs;
-                    let fixed =
-                        self.disks_stall_until.saturating_sub(self.now) + sync + slow_disks[node.min(2)];
-                    let mut done = job.run();
-                    let time =
-                        seams::time_sync(&mut done, |bytes| fixed + disk_byte * bytes).unwrap_or_default();
-                    self.schedule(self.now + time, node, Input::Done(done));
-                }
-                Action::Restart => panic!("node {node} has failed"),
-            }
-        }
-    }
-
-    /// Begins the jobs of a node's state machines, unless they must wait for an earlier one.
-    fn run_machine(&mut self, node: usize) {
+    /// Begins the next job of a node's state machines, unless it must wait for an earlier one.
+    fn resume(&mut self, now: Duration, number: u64, owner: &Node<Count>) -> Option<(Duration, Done)> {
+        let node = number as usize - 1;
         let Costs { apply, spread, batch, check, is_hidden, is_shared, .. } = self.costs;
-        while (!is_shared || self.machines[node].0 <= self.now)
-            && let Some(job) = self.machines[node].1.pop_front()
-        {
-            // A batch has one cost, so it must be the mean of its commands. Otherwise a long queue would pass
-            // in a single cheap batch, and the node that admits most would have the least work.
-            let commands = seams::unapplied(&self.nodes[node], &job).clamp(1, 16);
-            let draws = (0..commands).map(|_| 2.0 * self.rng.f64() - 1.0);
-            let usual = apply[node.min(2)].mul_f64(1.0 + spread * draws.sum::<f64>() / commands as f64);
-            let apply = self.stalls[node].unwrap_or(usual);
-            seams::time_machine(
-                &self.nodes[node],
-                &job,
-                [(apply + check) * u32::from(!is_hidden), check, batch],
-            );
-            let (done, (checks, applies)) = (job.run(), CALLS.take());
-            if applies > 0 {
-                self.stalls[node] = None;
-            }
-            self.machines[node].0 = self.now + check * checks + apply * applies + batch * applies.min(1);
-            self.schedule(self.machines[node].0, node, Input::Done(done));
+        self.charge(node);
+        if is_shared && self.machines[node].0 > now {
+            return None;
         }
+        let job = self.machines[node].1.pop_front()?;
+        // A batch has one cost, so it must be the mean of its commands. Otherwise a long queue would pass in
+        // a single cheap batch, and the node that admits most would have the least work.
+        let commands = seams::unapplied(owner, &job).clamp(1, 16);
+        let draws = (0..commands).map(|_| 2.0 * self.rng.f64() - 1.0);
+        let usual = apply[node.min(2)].mul_f64(1.0 + spread * draws.sum::<f64>() / commands as f64);
+        let apply = self.stalls[node].unwrap_or(usual);
+        seams::time_machine(owner, &job, [(apply + check) * u32::from(!is_hidden), check, batch]);
+        let done = job.run();
+        self.charge(node);
+        let (checks, applies) = std::mem::take(&mut self.calls[node]);
+        if applies > 0 {
+            self.stalls[node] = None;
+        }
+        let time = check * checks + apply * applies + batch * applies.min(1);
+        self.machines[node].0 = now + time;
+        Some((time, done))
+    }
+}
+
+impl Equipment {
+    /// Charges a node for the latest calls of its state machines.
+    fn charge(&mut self, node: usize) {
+        let (checks, applies) = CALLS.take();
+        self.calls[node].0 += checks;
+        self.calls[node].1 += applies;
     }
 }

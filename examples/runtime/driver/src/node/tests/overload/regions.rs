@@ -31,7 +31,8 @@ struct Times {
 /// Makes this many writes on each node, and as many reads if there is a `mode`. They begin at random times,
 /// on average once in each `interval`.
 fn measure(mut plant: Plant, count: usize, interval: Duration, mode: Option<ReadMode>) -> Times {
-    let (nodes, before, mut rng) = (plant.nodes.len(), plant.sent_datagrams, fastrand::Rng::with_seed(1));
+    let (nodes, before, mut rng) =
+        (plant.nodes.len(), plant.site.sent_datagrams, fastrand::Rng::with_seed(1));
     let (sender, ended) = channel();
     let (mut begun, mut times) = (0, [(); 2].map(|()| vec![Vec::new(); nodes]));
     let kinds = if mode.is_some() { 2 } else { 1 };
@@ -52,7 +53,7 @@ fn measure(mut plant: Plant, count: usize, interval: Duration, mode: Option<Read
         }
         // Each delay is a multiple of this step, so a request ends at the start of one.
         let now = plant.now;
-        plant.run(ms(1) / 10);
+        plant.pass(ms(1) / 10);
         for (node, kind, began, is_ok) in ended.try_iter() {
             assert!(is_ok, "a request on node {node} has failed");
             times[kind][node].push(now - began);
@@ -60,7 +61,7 @@ fn measure(mut plant: Plant, count: usize, interval: Duration, mode: Option<Read
     }
     times.iter_mut().flatten().for_each(|times| times.sort_unstable());
     let [writes, reads] = times;
-    Times { writes, reads, datagrams: plant.sent_datagrams - before }
+    Times { writes, reads, datagrams: plant.site.sent_datagrams - before }
 }
 
 fn percentile(times: &[Vec<Duration>], percent: usize) -> Vec<Duration> {
@@ -133,11 +134,11 @@ fn lease_reads_suspend_the_gain() {
 fn a_further_group_has_the_setting_and_sleeps_between_its_writes() {
     let mut plant = Plant::tuned(three_regions(), 3, 2, Box::new(|it| it.commit_on_followers = true));
     for _ in 0..2 {
-        plant.run(ms(5_000));
-        assert!(plant.nodes.iter().all(|node| node.status(SECOND).unwrap().asleep));
+        plant.pass(ms(5_000));
+        assert!(plant.nodes.values().all(|node| node.status(SECOND).unwrap().asleep));
         let (sender, result) = channel();
         plant.ask(1, Request::write("", move |it| sender.send(it).unwrap()).in_group(SECOND));
-        plant.run(ms(64));
+        plant.pass(ms(64));
         assert_eq!(result.try_recv(), Ok(Ok(())));
     }
 }
@@ -148,7 +149,7 @@ fn the_backlog_of_a_slow_link_does_not_pass_for_its_round_trip() {
     for node in [0, 1] {
         let costs = Costs { delay: ms(1), link_byte: ms(1) / 100, ..Costs::default() };
         let mut plant = Plant::tuned(costs, 3, 2, Box::new(|it| it.commit_on_followers = true));
-        plant.timeouts = vec![ms(5_000)];
+        plant.site.timeouts = vec![ms(5_000)];
         let tally = offer(&mut plant, (20, 200), 1_000, &[node]);
         assert!(tally.succeeded > 1_800 && tally.urgent[node] <= ms(800), "{tally:?}");
     }

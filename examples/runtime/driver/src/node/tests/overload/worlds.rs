@@ -127,7 +127,7 @@ fn the_writes_behind_a_stall_are_not_refused_while_they_have_time() {
 fn an_overload_ends_although_the_usual_time_is_half_of_the_timeout() {
     let mut world = half_loaded(ms(420), Disturbance::SlowSpell(ms(1_700)), ms(2_800));
     (world.voters, world.costs.batch, world.costs.spread) = (1, ms(75), 1.0);
-    for seed in cases::among([1, 2, 3]) {
+    for seed in 1..=cases::of(3) {
         let Bills { during, after, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(during.refused > 0 && after.refused + after.unknown == 0, "{seed}: {after:?}");
     }
@@ -139,7 +139,7 @@ fn an_overload_ends_although_the_usual_time_is_half_of_the_timeout() {
 fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
     let mut world = half_loaded(ms(14_000), Disturbance::Burst(1_000), ms(1_000));
     (world.clients, world.costs.spread) = (vec![0, 1, 2], 0.5);
-    for seed in cases::among([1, 2, 3, 4, 5, 6, 7, 8]) {
+    for seed in 1..=cases::of(8) {
         let Bills { during, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(during.succeeded > 1_000 && during.refused + during.unknown == 0, "{seed}: {during:?}");
     }
@@ -148,7 +148,7 @@ fn the_nodes_share_the_capacity_during_a_burst_on_all_of_them() {
 /// Each write spends a good part of its timeout on the links, so the plan must leave a margin for the rest.
 #[test]
 fn an_overload_on_long_links_costs_few_unknown_outcomes() {
-    for (timeout, factor, apply, delay) in cases::among([(500, 5.0, 20, 37), (1_000, 1.2, 15, 75)]) {
+    for (timeout, factor, apply, delay) in [(500, 5.0, 20, 37), (1_000, 1.2, 15, 75)] {
         let mut world = half_loaded(ms(timeout), Disturbance::Overload(factor), ms(20_000));
         world.costs = Costs { apply: [ms(apply); 3], batch: ms(0), delay: ms(delay), ..world.costs };
         (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
@@ -165,7 +165,7 @@ fn followers_on_long_links_do_not_flood_the_leader_again_and_again() {
     let mut world = half_loaded(ms(5_000), Disturbance::Overload(2.7), ms(60_000));
     world.costs = Costs { batch: ms(0), delay: ms(200), election_ticks: Some(30), ..world.costs };
     (world.clients, world.interval) = (vec![0, 1, 2], ms(100));
-    for seed in cases::among([1, 2, 3]) {
+    for seed in 1..=cases::of(3) {
         let Bills { during, served, .. } = trial::run(&World { seed, ..world.clone() });
         assert!(ms(10 * served) >= world.length.mul_f64(MIN_RATE), "{seed}: {served}");
         assert!(during.unknown * 15 < served, "{seed}: {during:?}");
@@ -193,7 +193,7 @@ fn a_slow_burst_shows_the_cost_of_a_flood_that_follows_it() {
 
 #[test]
 fn a_follower_that_forwards_for_many_groups_sends_no_copies_into_its_backlog() {
-    for stall in cases::among([3_000, 1_000]) {
+    for stall in [3_000, 1_000] {
         let world = World { groups: 32, ..thin_links(1, 5_000, Disturbance::DiskStall(None), ms(stall)) };
         let Bills { before, during, after, .. } = trial::run(&world);
         assert!(during.refused + during.unknown == 0 && after.write_p99 < ms(500), "{during:?} {after:?}");
@@ -251,7 +251,7 @@ fn large_writes_through_a_follower_get_nearly_the_rate_of_the_leader() {
 
 #[test]
 fn the_probes_and_copies_of_many_groups_do_not_keep_a_thin_link_full() {
-    for (bytes, interval, link_byte) in cases::among([(400, 33, 25), (200, 10, 17)]) {
+    for (bytes, interval, link_byte) in [(400, 33, 25), (200, 10, 17)] {
         let mut world = thin_links(1, bytes, Disturbance::Burst(300), ms(1_000));
         world.costs.link_byte = Duration::from_micros(link_byte);
         (world.groups, world.interval) = (64, ms(interval));

@@ -1,17 +1,14 @@
 //! Carries the table on `Node`s, in one loop with virtual time.
 
-#[path = "../../../../../driver/src/node/tests/cluster.rs"]
-mod cluster;
-
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
+use raft_driver::internal::{Cluster, Site};
 use raft_host::disk::MemoryDisk;
-use raft_host::node::{self, Action, Datagram, Done, Input, Job, JobKind, WritePolicy};
+use raft_host::node::{self, Done, Input, Job, JobKind, WritePolicy};
 use raft_host::slog::{Discard, Logger, o};
-use raft_host::{AddressBook, Bytes, Fatal, Machine, Node, NodeSettings, ReadMode, Status};
+use raft_host::{AddressBook, Node, NodeSettings, ReadMode, Status};
 
-use self::cluster::{Cluster, Site};
 use super::requests::{Operation, Request, describe, describe_change, transfer};
 use super::steps::Carrier;
 use crate::nodes::*;
@@ -53,18 +50,18 @@ impl Machines {
 }
 
 impl Site<Durable> for Machines {
-    fn run(&mut self, node: u64, job: Job) -> Option<Done> {
+    fn run(&mut self, _: Duration, node: u64, job: Job) -> Option<(Duration, Done)> {
         let place = &self.places[node as usize - 1];
         if job.kind() == JobKind::Apply && (place.applying.is_closed() || place.installing.is_closed()) {
-            self.await_job(node, thread::spawn(|| job.run()))
+            Some((Duration::ZERO, self.await_job(node, thread::spawn(|| job.run()))?))
         } else {
-            Some(job.run())
+            Some((Duration::ZERO, job.run()))
         }
     }
 
-    fn finished(&mut self) -> Vec<(u64, Done)> {
-        let stuck = std::mem::take(&mut self.stuck);
-        stuck.into_iter().filter_map(|(node, job)| Some((node, self.await_job(node, job)?))).collect()
+    fn resume(&mut self, _: Duration, node: u64, _: &Node<Durable>) -> Option<(Duration, Done)> {
+        let (_, job) = self.stuck.remove(self.stuck.iter().position(|(of, _)| *of == node)?);
+        Some((Duration::ZERO, self.await_job(node, job)?))
     }
 }
 
@@ -97,10 +94,9 @@ impl Carrier for Nodes {
     }
 
     async fn stop(&mut self, number: usize) {
-        let Cluster { nodes, sent, arrived, now, .. } = &mut self.0;
+        self.0.discard(|_, input| matches!(input, Input::Datagram(it) if it.from() == id(number)));
+        let Cluster { nodes, now, .. } = &mut self.0;
         nodes.remove(&(number as u64)).unwrap().stop().unwrap();
-        sent.drain(..std::mem::take(arrived));
-        sent.retain(|(_, bytes)| Datagram::decode(bytes.clone()).unwrap().from() != id(number));
         nodes.values_mut().for_each(|node| node.handle(*now, Input::Disconnected(id(number))));
     }
 

@@ -8,12 +8,7 @@ use super::costs::{Cost, Records};
 use super::kinds;
 
 /// The losses against the last release that the changelog names. Empty this list at a release.
-const TRADES: &[Trade] = &[Trade {
-    kinds: &["small writes on a thin link"],
-    costs: &["p99 of reads during", "p99 of reads after"],
-    ceiling: 4.0,
-    reason: "no copies hold up a burst of forwarded writes, so reads wait for more committed entries",
-}];
+const TRADES: &[Trade] = &[];
 
 /// Returns whether a cost is a tenth above or below the other, plus its slack.
 fn compare(own: Cost, other: Cost) -> Ordering {

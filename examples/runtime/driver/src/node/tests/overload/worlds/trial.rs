@@ -170,28 +170,28 @@ impl Trial<'_> {
 
     /// Appends commands as a long time of service would, but at once.
     fn fill_log(&mut self, commands: u32) {
-        self.plant.costs.apply = [Duration::ZERO; 3];
+        self.plant.site.costs.apply = [Duration::ZERO; 3];
         for number in 0..u64::from(commands) {
             self.plant.ask(0, Request::write("", drop).in_group(GroupId(number % self.world.groups)));
         }
-        self.plant.run(ms(5_000));
-        self.plant.costs = self.world.costs;
+        self.plant.pass(ms(5_000));
+        self.plant.site.costs = self.world.costs;
     }
 
     fn disturb(&mut self) {
         let World { length, interval, costs, .. } = *self.world;
         match self.world.disturbance {
             Disturbance::SlowCommand(cost) => {
-                self.plant.stalls.fill(Some(cost));
+                self.plant.site.stalls.fill(Some(cost));
                 self.offer(length, interval);
             }
             Disturbance::SlowSpell(cost) => {
-                self.plant.costs.apply = [cost; 3];
+                self.plant.site.costs.apply = [cost; 3];
                 self.offer(length, interval);
-                self.plant.costs = costs;
+                self.plant.site.costs = costs;
             }
             Disturbance::SlowMachine => {
-                self.plant.costs.apply[0] = 3 * interval;
+                self.plant.site.costs.apply[0] = 3 * interval;
                 self.offer(length, interval);
             }
             Disturbance::Replay(_) => {
@@ -202,9 +202,10 @@ impl Trial<'_> {
             Disturbance::Outage { node, is_deaf, is_mute, count } => {
                 for occurrence in 0..count {
                     self.offer(ms(3_500) * occurrence.min(1), interval);
-                    (self.plant.deaf, self.plant.mute) = (is_deaf.then_some(node), is_mute.then_some(node));
+                    (self.plant.site.deaf, self.plant.site.mute) =
+                        (is_deaf.then_some(node), is_mute.then_some(node));
                     self.offer(length, interval);
-                    (self.plant.deaf, self.plant.mute) = (None, None);
+                    (self.plant.site.deaf, self.plant.site.mute) = (None, None);
                 }
             }
             Disturbance::Burst(writes) => {
@@ -213,11 +214,11 @@ impl Trial<'_> {
             }
             Disturbance::Overload(factor) => self.offer(length, self.world.work().div_f64(factor)),
             Disturbance::DiskStall(_) => {
-                self.plant.disks_stall_until = self.plant.now + length;
+                self.plant.site.disks_stall_until = self.plant.now + length;
                 self.offer(length, interval);
             }
             Disturbance::Import(pool, first) => {
-                self.plant.stalls.fill(first);
+                self.plant.site.stalls.fill(first);
                 self.start_pool(pool);
                 self.offer(length, interval);
                 self.pool = None;
@@ -230,15 +231,17 @@ impl Trial<'_> {
                 }
             }
             Disturbance::BurstAfterStall { earlier, idle, writes } => {
-                self.plant.disks_stall_until = self.plant.now + length;
+                self.plant.site.disks_stall_until = self.plant.now + length;
                 self.earlier_timeout = Some(length + self.world.timeout);
                 self.write_twice(earlier, idle, writes);
-                self.wait(self.world.timeout);
+                // Idle time would count as a pause, and be the longer the sooner the burst ends.
+                self.wait_for_responses();
             }
             Disturbance::Drain { factor, is_shared } => {
                 self.plant.transfer_all(1);
                 self.offer(length, interval);
-                self.plant.costs.apply[1..if is_shared { 3 } else { 2 }].fill(costs.apply[1].mul_f64(factor));
+                self.plant.site.costs.apply[1..if is_shared { 3 } else { 2 }]
+                    .fill(costs.apply[1].mul_f64(factor));
                 self.offer(length, interval);
             }
         }
@@ -248,11 +251,15 @@ impl Trial<'_> {
     fn write_twice(&mut self, earlier: u32, pause: Duration, later: u32) {
         (0..earlier).for_each(|_| self.write());
         self.earlier_timeout = None;
+        self.wait_for_responses();
+        self.wait(pause);
+        (0..later).for_each(|_| self.write());
+    }
+
+    fn wait_for_responses(&mut self) {
         while self.calls.iter().rev().any(|call| call.time.end == Duration::MAX) {
             self.wait(ms(5));
         }
-        self.wait(pause);
-        (0..later).for_each(|_| self.write());
     }
 
     fn start_pool(&mut self, pool: Pool) {
@@ -267,7 +274,7 @@ impl Trial<'_> {
             counters.lines().find_map(|it| it.strip_prefix("syscr: ")?.parse().ok()).unwrap_or(0);
         Reading {
             time: self.plant.now,
-            sent_bytes: self.plant.sent_bytes,
+            sent_bytes: self.plant.site.sent_bytes,
             file_reads,
             terms: self.plant.terms(),
         }
@@ -342,7 +349,7 @@ impl Trial<'_> {
                 self.resting.pop_first();
                 self.write_as(Caller::Pooled(client));
             }
-            self.plant.run(ms(5).min(end - self.plant.now));
+            self.plant.pass(ms(5).min(end - self.plant.now));
             for (number, outcome) in self.ended.1.try_iter() {
                 self.calls[number].time.end = self.plant.now;
                 self.calls[number].outcome = outcome;
