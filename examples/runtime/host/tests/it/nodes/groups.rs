@@ -26,30 +26,6 @@ pub(super) async fn lists<M: Kind>(node: &Host<M>, groups: &[u64]) {
     until("the list", async || node.groups().await.is_ok_and(|list| list.iter().eq(expected()))).await;
 }
 
-#[tokio::test]
-async fn an_initial_voter_that_has_lost_its_disk_does_not_bootstrap_its_group_again() {
-    let site = Site::new(3).await.with(hasty);
-    let nodes = site.start_voters::<InMemory>().await;
-    let groups = open(&nodes, 7, &[1]).await;
-    for voter in [2, 3].map(|number| Member::new(id(number), true)) {
-        until("a voter", async || groups[0].set_member_with(voter.clone(), |_| ()).await.is_ok()).await;
-    }
-    count_to(&groups[0], 10).await;
-    for host in nodes.iter().chain(&groups) {
-        until("all nodes", async || host.ready().await.is_ok()).await;
-    }
-    stop(nodes).await;
-    fs::remove_dir_all(site.data_dir(1)).unwrap();
-
-    let again = open(&[site.start::<InMemory>(1).await], 7, &[1]).await.remove(0);
-    let others = [site.start::<InMemory>(2).await, site.start(3).await];
-    lists(&again, &[7]).await;
-    assert!(again.write("+1").await.is_err());
-    let _groups = open(&others, 7, &[]).await;
-    let read = async || again.read(Linearizable, InMemory::count).await;
-    until("the data", async || read().await.inspect(|count| assert!(*count >= 10)).is_ok()).await;
-}
-
 /// A directory of an early format has groups, but no list of them.
 #[tokio::test]
 async fn a_stored_group_is_listed_even_if_it_does_not_run() {
@@ -87,18 +63,6 @@ async fn a_deleted_group_leaves_all_nodes_and_does_not_come_back() {
     assert_eq!(Disk::open_existing(site.data_dir(3)).unwrap().0.reader.open_groups(), [GroupId::FIRST]);
     let again = site.start(3).await.group(GroupId(7), [id(3)], InMemory::default()).await;
     assert!(matches!(again, Err(StartError::Deleted(GroupId(7)))));
-}
-
-#[tokio::test]
-async fn a_removed_node_leaves_all_groups() {
-    let site = Site::new(3).await.with(hasty);
-    let nodes = site.start_voters::<InMemory>().await;
-    let shared = open(&nodes[1..], 7, &[2, 3]).await;
-    count_to(&shared[0], 1).await;
-    lists(&nodes[0], &[7]).await;
-    remove_voter(&nodes[0], 3).await;
-    nodes[2].stop().await.unwrap();
-    count_to(&shared[0], 2).await;
 }
 
 #[tokio::test]

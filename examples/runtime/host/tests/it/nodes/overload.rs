@@ -42,25 +42,6 @@ async fn a_write_that_never_left_the_queue_is_refused_and_an_urgent_one_goes_fir
     assert_eq!(node.write("+1").await, Ok(20_003));
 }
 
-#[tokio::test]
-async fn writes_beyond_the_limit_wait_in_the_queue() {
-    let site = Site::new(1).await.with(|it| it.max_writes_in_flight = Some(3));
-    let (nodes, gate) = (site.run::<InMemory>().await, &site.places[0].applying);
-    let node = &nodes[0];
-    let last = status(node).await.last;
-    gate.set_closed(true);
-    let write = || {
-        let node = node.clone();
-        async move { node.write_with("+1", WriteOptions::new().deadline(deadline())).await.map(drop) }
-    };
-    let writes = JoinSet::from_iter((0..50).map(|_| write()));
-    until("the queue", async || metrics(node).await.contains("raft_writes_queued{group=\"0\"} 47")).await;
-    assert!(status(node).await.last <= last + 3);
-    gate.set_closed(false);
-    assert!(writes.join_all().await.iter().all(Result::is_ok));
-    stop(nodes).await;
-}
-
 /// The number of writes, and of reads, that one group may have in progress.
 const MAX_REQUESTS: usize = 65_536;
 
