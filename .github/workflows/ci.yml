@@ -56,8 +56,9 @@ jobs:
       matrix:
         include:
           - { os: macos-latest, packages: --workspace }
-          # The default members are the libraries. raft-kv needs Unix.
-          - { os: windows-latest, packages: "" }
+          # raft-kv needs Unix.
+          - os: windows-latest
+            packages: -p raft-core -p raft-proto -p raft-disk -p raft-driver -p raft-host -p raft-kit -p raft-sim
     runs-on: ${{ matrix.os }}
     timeout-minutes: 90
     steps:

@@ -17,11 +17,11 @@ const LOOPS: &[(&str, &str, &[&str])] = &[
         "../../examples/templates/database",
         &["src/database", "src/machine", "src/server", "src/tables", GLUE],
     ),
-    ("journal", "../../examples/templates/journal", &["state", "server", "glue"]),
+    ("journal", "../../examples/templates/journal/src", &["state", "server", "glue"]),
     ("pipeline", "src", &["pipeline"]),
 ];
 
-const GLUE: &str = "tests/simulated/glue";
+const GLUE: &str = "src/glue";
 
 fn read(path: &str) -> String {
     println!("cargo::rerun-if-changed={path}");

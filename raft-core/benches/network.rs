@@ -1,15 +1,6 @@
 //! Latency, failover and throughput on a simulated network, as multiples of their physical limits.
 
-#![allow(
-    clippy::arithmetic_side_effects,
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "a benchmark should stop if it fails"
-)]
-
-#[path = "harness/baseline.rs"]
-mod baseline;
-mod simulated;
+use workloads::{baseline, simulated};
 
 fn main() -> std::process::ExitCode {
     if let Some(code) = simulated::worlds::command::run::<simulated::Ours>() {

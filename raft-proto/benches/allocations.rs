@@ -1,17 +1,12 @@
 //! Heap allocations per encoding and decoding: `cargo bench -p raft-proto --bench allocations`.
 
-#[path = "../../raft-core/benches/counting/mod.rs"]
-mod counting;
-#[path = "../../raft-core/benches/harness/mod.rs"]
-mod harness;
-mod large;
-mod ours;
-
 use std::process::ExitCode;
 
-use harness::baseline;
+use workloads::harness::{self, counting};
+use workloads::{baseline, our_codec};
 
 fn main() -> ExitCode {
-    let specs = harness::chosen(ours::all(), |spec| spec.name);
-    baseline::settle("allocations", "allocations", "", &counting::count(specs))
+    let specs = harness::chosen(our_codec::all(), |spec| spec.name);
+    let figures = counting::count(specs, |part| allocation_counter::measure(part).count_total);
+    baseline::settle("allocations", "allocations", "", &figures)
 }

@@ -2,13 +2,10 @@
 //!
 //! Run it with `cargo bench -p raft-proto --bench instructions`.
 
-#[path = "../../raft-core/benches/harness/mod.rs"]
-mod harness;
-mod large;
-mod ours;
-
 use std::process::ExitCode;
 
+use workloads::{harness, our_codec};
+
 fn main() -> ExitCode {
-    harness::valgrind::main(ours::all())
+    harness::valgrind::main(our_codec::all())
 }

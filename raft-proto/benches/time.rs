@@ -1,10 +1,7 @@
 //! CPU time of encoding and decoding: `cargo bench -p raft-proto --bench time`.
 
-#[path = "../../raft-core/benches/harness/mod.rs"]
-mod harness;
-mod large;
-mod ours;
+use workloads::{harness, our_codec};
 
 fn main() {
-    harness::clock::main(ours::all());
+    harness::clock::main(our_codec::all());
 }

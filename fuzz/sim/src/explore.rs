@@ -22,7 +22,8 @@ mod cell;
 mod checks;
 mod hasher;
 mod history;
-mod intern;
+#[allow(missing_docs, clippy::len_without_is_empty, clippy::new_without_default, reason = "for its test")]
+pub mod intern;
 mod node;
 mod premises;
 mod reaction;

@@ -14,7 +14,8 @@ mod logs;
 mod losses;
 mod outcomes;
 mod precommits;
-mod proof;
+#[allow(missing_docs, reason = "only the simulator's tests use it from outside")]
+pub mod proof;
 mod votes;
 
 use raft_core::{

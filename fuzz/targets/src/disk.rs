@@ -1,12 +1,6 @@
-//! The example `journal` of raft-driver in the test kit.
+//! The template `journal` in the test kit.
 
-#[path = "../../../examples/templates/journal/glue.rs"]
-mod glue;
-#[allow(dead_code, reason = "the kit reports no broken connections")]
-#[path = "../../../examples/templates/journal/server.rs"]
-mod server;
-#[path = "../../../examples/templates/journal/state.rs"]
-mod state;
+use raft_example_journal::glue;
 
 /// Checks that a loop on `DiskStorage` keeps its duties, whatever the disk does.
 #[inline] // The other targets then don't compile its generic code.

@@ -20,8 +20,6 @@ mod disk;
 mod frames;
 mod host;
 mod lying;
-#[path = "../../../raft-proto/tests/prost/mod.rs"]
-mod prost;
 mod step;
 mod watched;
 mod wire;

@@ -12,7 +12,7 @@ use raft_proto::wire::{self, DecodeError};
 
 use super::any::{self, Near};
 use super::dice::Dice;
-use super::prost::{self, Refusal};
+use cases::prost::{self, Refusal};
 
 /// Checks the decoder and the encoder against each other and against prost.
 ///

@@ -9,9 +9,10 @@ use raft_core::{
     CatchUp, ConfChangeKind, ConfChangeProposal, ConfChangeSingle, ConfChangeV2, Config, Entries, Entry,
     Index, Message, Payload, Pending, ReadMode, Storage, Term,
 };
+use workloads::harness::valgrind::counted;
+use workloads::harness::{Replica, Setup};
 
-use crate::harness::valgrind::counted;
-use crate::net::{Member, Net, Shape, THREE, id};
+use crate::member::{Member, Net, Shape, THREE, converge, id, leader};
 
 pub(crate) struct Case {
     pub(crate) name: &'static str,
@@ -71,12 +72,12 @@ pub(crate) const CASES: &[Case] = &[
     // Many groups.
     case("empty_machine", "group", [10, 100, 1_000], empty_machine),
     // Many appends in flight.
-    case("first_lost", "append", WINDOW, |size| mishap(size, |appends| _ = appends.pop_front())),
+    case("first_lost", "append", WINDOW, |size| mishap(size, |appends| _ = appends.remove(0))),
     case("half_lost", "append", WINDOW, |size| {
         mishap(size, |appends| *appends = appends.drain(..).skip(1).step_by(2).collect())
     }),
     case("shuffled", "append", WINDOW, |size| {
-        mishap(size, |appends| fastrand::Rng::with_seed(1).shuffle(appends.make_contiguous()))
+        mishap(size, |appends| fastrand::Rng::with_seed(1).shuffle(appends))
     }),
 ];
 
@@ -96,74 +97,79 @@ fn toggle(round: u64, learners: &[u64]) -> ConfChangeV2 {
     change
 }
 
+fn elect(net: &mut Net) {
+    net.elect();
+    converge(net);
+}
+
 /// The leader gets all proposals before its next `Ready`.
 fn proposals(size: u64, with_status: bool) -> u64 {
-    let mut net = Net::elected(THREE);
+    let mut net = THREE.elected();
     counted(|| {
         for _ in 0..size {
             if with_status {
-                black_box(net.leader().inspect().basic_status());
+                black_box(leader(&mut net).inspect().basic_status());
             }
-            net.leader().propose(SHORT).unwrap();
+            leader(&mut net).propose(SHORT).unwrap();
         }
-        net.converge();
+        converge(&mut net);
     });
     size
 }
 
 /// The clients of a follower all write before the first receipt arrives.
 fn forwarded_writes(size: u64) -> u64 {
-    let mut net = Net::elected(Shape { config: |config| config.forward_proposals = true, ..THREE });
+    let mut net = Shape { config: |config| config.forward_proposals = true, ..THREE }.elected();
     counted(|| {
-        let Member { node, clients, .. } = &mut net.members[1];
+        let Member { node, clients, .. } = &mut net.nodes[1];
         (0..size).for_each(|_| clients.get_or_insert_with(Pending::new).propose(node, SHORT, ()));
-        net.converge();
+        converge(&mut net);
     });
-    assert_eq!(net.members[1].responses, size);
+    assert_eq!(net.nodes[1].tally().count, size);
     size
 }
 
 /// Each read has a `Ready` of its own, and all wait at once.
 fn reads(size: u64, at: usize) -> u64 {
-    let mut net = Net::elected(THREE);
+    let mut net = THREE.elected();
     counted(|| {
         for number in 0..size {
             let context = Bytes::copy_from_slice(&number.to_be_bytes());
-            net.members[at].node.read_index(context, ReadMode::Quorum).unwrap();
+            net.nodes[at].node.read_index(context, ReadMode::Quorum).unwrap();
             net.turn(at);
         }
-        net.run();
+        net.pump();
     });
-    assert_eq!(net.members[at].responses, size);
+    assert_eq!(net.nodes[at].tally().count, size);
     size
 }
 
 /// The followers commit while the leader's disk hangs. Then its writes finish one by one.
 fn hung_disk(size: u64) -> u64 {
-    let mut net = Net::elected(THREE);
-    net.members[0].unsynced = Some(VecDeque::new());
+    let mut net = THREE.elected();
+    net.nodes[0].unsynced = Some(VecDeque::new());
     counted(|| {
         for _ in 0..size {
-            net.leader().propose(SHORT).unwrap();
-            net.run();
+            leader(&mut net).propose(SHORT).unwrap();
+            net.pump();
         }
-        for (number, messages) in net.members[0].unsynced.take().unwrap() {
+        for (number, messages) in net.nodes[0].unsynced.take().unwrap() {
             assert!(messages.is_empty());
-            net.leader().on_persisted(number).unwrap();
+            leader(&mut net).on_persisted(number).unwrap();
             net.turn(0);
         }
-        net.converge();
+        converge(&mut net);
     });
     size
 }
 
 fn large_batch(size: u64) -> u64 {
-    let mut net = Net::elected(Shape { config: |config| config.max_message_bytes = 64 << 10, ..THREE });
-    net.trickles = true;
+    let mut net = Shape { config: |config| config.max_message_bytes = 64 << 10, ..THREE }.elected();
+    net.nodes.iter_mut().for_each(|member| member.trickles = true);
     let commands = vec![LONG; size as usize];
     counted(|| {
-        net.leader().propose_batch(commands).unwrap();
-        net.converge();
+        leader(&mut net).propose_batch(commands).unwrap();
+        converge(&mut net);
     });
     size
 }
@@ -171,19 +177,19 @@ fn large_batch(size: u64) -> u64 {
 /// Commits single writes, each after the last.
 fn commit(net: &mut Net, writes: u64) {
     for _ in 0..writes {
-        net.leader().propose(SHORT).unwrap();
-        net.run();
+        leader(net).propose(SHORT).unwrap();
+        net.pump();
     }
 }
 
 fn long_log(size: u64) -> u64 {
-    let mut net = Net::elected(THREE);
+    let mut net = THREE.elected();
     for _ in 0..size / 10 {
-        net.leader().propose_batch([SHORT; 10]).unwrap();
-        net.run();
+        leader(&mut net).propose_batch([SHORT; 10]).unwrap();
+        net.pump();
     }
     counted(|| commit(&mut net, 200));
-    net.converge();
+    converge(&mut net);
     200
 }
 
@@ -228,104 +234,101 @@ fn replay_changes(size: u64) -> u64 {
 
 /// A follower has missed single writes.
 fn catch_up(size: u64) -> u64 {
-    let mut net = Net::elected(THREE);
-    net.running = 2;
+    let mut net = THREE.elected();
+    net.connected = 2;
     commit(&mut net, size);
-    net.inboxes[2].clear();
-    net.running = 3;
-    counted(|| net.converge());
+    net.connected = 3;
+    counted(|| converge(&mut net));
     size
 }
 
 /// The log of node 3 differs after its first entry. In both logs, the term changes after `run` entries.
 fn diverged(size: u64, run: u64) -> u64 {
-    let mut net = Net::start(THREE, |n| {
+    let mut net = THREE.cluster(|n| {
         let term = |index| if index == 1 { 1 } else { 2 + 2 * (index / run) + u64::from(n < 3) };
         THREE.storage(&log(size, term), 0)
     });
-    counted(|| net.elect());
+    counted(|| elect(&mut net));
     size
 }
 
 fn writes(shape: Shape) -> u64 {
-    let mut net = Net::elected(shape);
+    let mut net = shape.elected();
     let peers = shape.voters + shape.learners - 1;
     let writes = 2_000_u64.div_ceil(peers);
     counted(|| commit(&mut net, writes));
-    net.converge();
+    converge(&mut net);
     writes * peers
 }
 
 fn election(voters: u64) -> u64 {
-    let shape = Shape { voters, ..THREE };
-    let mut net = Net::start(shape, |_| shape.storage(&Entries::default(), 0));
-    counted(|| net.elect());
+    let mut net = Net::start(&Setup::of(voters));
+    counted(|| elect(&mut net));
     voters
 }
 
 /// Two learners join and leave, twice.
 fn joint_changes(learners: u64) -> u64 {
-    let mut net = Net::elected(Shape { learners, ..THREE });
+    let mut net = Shape { learners, ..THREE }.elected();
     counted(|| {
         for round in 0..4 {
-            let proposal = net.leader().propose_conf_change(toggle(round, &[998, 999])).unwrap();
+            let proposal = leader(&mut net).propose_conf_change(toggle(round, &[998, 999])).unwrap();
             assert!(matches!(proposal, ConfChangeProposal::Appended { .. }));
-            net.converge();
+            converge(&mut net);
         }
     });
-    assert_eq!(net.leader().applied_index().get(), 9);
-    4 * net.members.len() as u64
+    assert_eq!(leader(&mut net).applied_index().get(), 9);
+    4 * net.nodes.len() as u64
 }
 
 fn status(learners: u64) -> u64 {
-    let mut net = Net::elected(Shape { learners, ..THREE });
-    counted(|| (0..100).map(|_| black_box(net.leader().status()).progress.len() as u64).sum())
+    let mut net = Shape { learners, ..THREE }.elected();
+    counted(|| (0..100).map(|_| black_box(leader(&mut net).status()).progress.len() as u64).sum())
 }
 
 /// Node 3 has none of the entries of any group, and gets them two groups at a time.
 fn empty_machine(groups: u64) -> u64 {
     let group = |_| {
-        let mut net = Net::start(THREE, |_| THREE.storage(&Entries::default(), 0));
-        net.running = 2;
-        net.elect();
-        net.inboxes[2].clear();
-        net.running = 3;
+        let mut net = Net::start(&Setup::of(3));
+        net.connected = 2;
+        elect(&mut net);
+        net.connected = 3;
         net
     };
     let mut nets = Vec::from_iter((0..groups).map(group));
-    let mut catch_up = CatchUp::begin(id(3), nets.iter_mut().map(Net::leader).enumerate());
+    let mut catch_up = CatchUp::begin(id(3), nets.iter_mut().map(leader).enumerate());
     for net in &mut nets {
-        net.leader().tick();
-        net.run();
+        leader(net).tick();
+        net.pump();
     }
     counted(|| {
         let mut turns = VecDeque::new();
         (0..nets.len()).for_each(|group| catch_up.on_elected(group));
         for _ in 0..groups {
-            while let Some(group) = catch_up.resume_next(0, &mut nets, |all, at| Some(all[at].leader())) {
+            while let Some(group) = catch_up.resume_next(0, &mut nets, |all, at| Some(leader(&mut all[at]))) {
                 turns.push_back(group);
             }
             assert!(turns.len() <= 2);
-            nets[turns.pop_front().unwrap()].converge();
+            converge(&mut nets[turns.pop_front().unwrap()]);
         }
     });
     groups
 }
 
 /// The leader has sent one append for each write to node 3. `befall` loses or reorders them.
-fn mishap(size: u64, befall: fn(&mut VecDeque<Message>)) -> u64 {
+fn mishap(size: u64, befall: fn(&mut Vec<Message>)) -> u64 {
     let config = |config: &mut Config| config.max_message_bytes = 4 << 10;
-    let mut net = Net::elected(Shape { config, ..THREE });
-    for member in &mut net.members {
+    let mut net = Shape { config, ..THREE }.elected();
+    for member in &mut net.nodes {
         member.node.reconfigure(|config| config.max_inflight_messages = 2 * size as u32).unwrap();
     }
     for _ in 0..size {
-        net.leader().propose(LONG).unwrap();
+        leader(&mut net).propose(LONG).unwrap();
         net.turn(0);
     }
     assert_eq!(net.inboxes[2].len() as u64, size);
     befall(&mut net.inboxes[2]);
-    net.trickles = true;
-    counted(|| net.converge());
+    net.nodes.iter_mut().for_each(|member| member.trickles = true);
+    counted(|| converge(&mut net));
     size
 }

@@ -16,7 +16,7 @@ fn the_first_service_is_the_example_four() {
 
 #[test]
 fn the_durable_loop_is_the_example_journal() {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/templates/journal");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/templates/journal/src");
     let code =
         |name| fs::read_to_string(example.join(name)).unwrap().split_once("\n\n").unwrap().1.to_owned();
     let blocks = code_blocks(include_str!("../../guide/durable_loop.md"));

@@ -23,10 +23,6 @@ mod node;
 mod oracle;
 mod random_schedule;
 mod setups;
-#[cfg(feature = "wire")]
-#[allow(dead_code, unused_imports, reason = "the tests use only the random worlds of this benchmark")]
-#[path = "../../benches/simulated/mod.rs"]
-mod simulated;
 
 mod availability;
 mod backlog;
@@ -86,6 +82,5 @@ mod tickets;
 mod transfer;
 mod verified_storage;
 mod wiped_voters;
-#[cfg(feature = "wire")]
 mod worlds;
 mod write_steps;

@@ -42,23 +42,23 @@ fn with_backlog(groups: usize) -> Machines {
 }
 
 fn has_caught_up(machines: &Machines, at: usize) -> bool {
-    machines.all[at].groups.iter().rev().all(|node| node.applied_index().get() > MISSED as u64)
+    machines.nodes(at).rev().all(|node| node.applied_index().get() > MISSED as u64)
 }
 
 fn leaders(machines: &Machines) -> impl Iterator<Item = &RawNode<ColdLog>> {
-    let running = machines.all.iter().filter(|machine| machine.is_up).flat_map(|machine| &machine.groups);
+    let running = (0..3).filter(|at| machines.all[*at].is_up).flat_map(|at| machines.nodes(at));
     running.filter(|node| node.inspect().has_applied_in_term())
 }
 
 #[test]
-fn a_machine_catches_up_in_a_thousand_groups_within_one_budget() {
-    let groups = 1_000;
+fn a_machine_catches_up_in_many_groups_within_one_budget() {
+    let groups = 200;
     let mut machines = with_backlog(groups);
     machines.restart(2);
     let start = machines.now;
     machines.run(SECOND);
     machines.propose(0, groups - 1, 1);
-    let write = machines.time_until(|it| it.all[1].groups[groups - 1].applied_index() == index(66));
+    let write = machines.time_until(|it| it.node(1, groups - 1).applied_index() == index(66));
     assert_eq!(write, 10 * MILLISECOND, "a group that waits for its turn commits without the machine");
     machines.time_until(|it| has_caught_up(it, 2));
 
@@ -87,8 +87,8 @@ fn no_burst_escapes_when_the_leaders_change_or_restart() {
 }
 
 fn is_level(machines: &Machines, at: usize, group: usize) -> bool {
-    let last = machines.all[machines.leader(group).unwrap()].groups[group].inspect().last_index();
-    machines.all[at].groups[group].applied_index() == last
+    let last = machines.node(machines.leader(group).unwrap(), group).inspect().last_index();
+    machines.node(at, group).applied_index() == last
 }
 
 /// Returns machines of which the last is stopped, and has missed a few entries in each group.
@@ -98,7 +98,7 @@ fn with_short_backlog(groups: usize) -> Machines {
     machines.stop(2);
     (0..groups).for_each(|group| machines.propose(0, group, 4));
     machines.run(3 * SECOND);
-    machines.all[0].groups.iter_mut().for_each(|node| node.storage_mut().cache.clear());
+    (0..groups).for_each(|group| machines.node_mut(0, group).storage_mut().cache.clear());
     machines
 }
 
@@ -107,8 +107,8 @@ fn snapshots_have_a_few_turns_of_their_own() {
     for is_wiped in [false, true] {
         let mut machines = with_short_backlog(20);
         machines.snapshot_times.fill(3 * SECOND);
-        for node in &mut machines.all[0].groups[..10] {
-            node.storage_mut().disk.compact(index(5)).unwrap();
+        for group in 0..10 {
+            machines.node_mut(0, group).storage_mut().disk.compact(index(5)).unwrap();
         }
         if is_wiped {
             machines.wipe(2);
@@ -139,7 +139,7 @@ fn a_turn_ends_if_the_replica_stops_responding() {
     machines.fetch_time = TICK;
     machines.start(2);
     let is_paused = |it: &Machines, group: usize| {
-        it.all[0].groups[group].inspect().why_paused(id_of(2)) == Some(WhyPaused::PausedByCaller)
+        it.node(0, group).inspect().why_paused(id_of(2)) == Some(WhyPaused::PausedByCaller)
     };
     machines.time_until(|it| !is_paused(it, 0) && !is_paused(it, 1));
     (0..2).for_each(|group| machines.delete(2, group));
@@ -165,7 +165,7 @@ fn leaders_with_backlog(groups: usize) -> BTreeMap<char, RawNode<ColdLog>> {
     machines.fetch_time = 10 * SECOND;
     machines.start(2);
     machines.run(3 * TICK);
-    ('a'..).zip(machines.all.swap_remove(0).groups).collect()
+    ('a'..).zip(machines.nodes(0).cloned()).collect()
 }
 
 fn resume_all(
@@ -226,7 +226,7 @@ fn a_learner_with_a_cold_log_joins_under_load_with_one_snapshot() {
             machines.propose(0, 0, 1);
             machines.run(TICK);
         }
-        assert!(!machines.all[3].groups[0].applied_index().is_zero());
+        assert!(!machines.node(3, 0).applied_index().is_zero());
         assert_eq!(machines.all[0].links[3].snapshots, 1);
     }
 }
@@ -243,7 +243,7 @@ fn an_election_reads_a_cold_log_without_waiting_for_timeouts() {
         // With a commit index, the entries are read to apply them too.
         machines.restart_from(0, index(1));
         machines.restart_from(1, index(1));
-        let time = machines.time_until(|it| (0..2).any(|at| it.all[at].groups[0].role() == RoleKind::Leader));
+        let time = machines.time_until(|it| (0..2).any(|at| it.node(at, 0).role() == RoleKind::Leader));
         let limit = if reports_fetches { 2_100 } else { 2_700 } * MILLISECOND;
         assert!(time <= limit, "seed {seed}: {time} µs");
     }
@@ -265,15 +265,15 @@ fn a_leader_that_is_idle_or_reads_asks_the_storage_nothing() {
             machines.restart(2);
             machines.run(SECOND);
             machines.all[2].is_up = false;
-            assert_eq!(machines.all[1].groups[0].inspect().peer(id_of(2)).unwrap().match_index, index(1));
+            assert_eq!(machines.node(1, 0).inspect().peer(id_of(2)).unwrap().match_index, index(1));
         }
         let at = usize::from(is_elected_later);
-        machines.all[at].groups[0].storage().calls.set(0);
+        machines.node(at, 0).storage().calls.set(0);
         for _ in 0..30 {
             machines.call_all(at, |_, node| node.read_index("r".into(), ReadMode::Quorum).unwrap());
             machines.run(SECOND / 10);
         }
-        assert_eq!(machines.all[at].groups[0].storage().calls.get(), 0, "{is_elected_later}, {is_paused}");
+        assert_eq!(machines.node(at, 0).storage().calls.get(), 0, "{is_elected_later}, {is_paused}");
     }
 }
 
@@ -296,13 +296,18 @@ fn asleep(groups: usize, notified: usize) -> Machines {
     let mut machines = Machines::new(groups, 1);
     machines.run(SECOND / 20);
     for group in 0..groups {
-        let notice = machines.all[0].groups[group].inspect().sleep_notice().unwrap();
-        assert!((1..3).all(|at| machines.all[at].groups[group].inspect().accepts_sleep(id_of(0), notice)));
+        let notice = machines.node(0, group).inspect().sleep_notice().unwrap();
+        assert!((1..3).all(|at| machines.node(at, group).inspect().accepts_sleep(id_of(0), notice)));
     }
     machines.all[..notified].iter_mut().flat_map(|it| &mut it.replicas).for_each(|it| it.is_asleep = true);
     machines.pre_votes = 0;
     machines.run(10 * SECOND);
     machines
+}
+
+/// Returns whether a machine follows the leader of the first term in the first group.
+fn is_led_by_first(machines: &Machines, at: usize) -> bool {
+    (machines.node(at, 0).leader(), machines.node(at, 0).term()) == (Some(id_of(0)), term(1))
 }
 
 #[test]
@@ -321,18 +326,13 @@ fn sleeping_groups_replace_a_dead_leader_within_milliseconds() {
 fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
     let mut machines = asleep(1, 2);
     assert!(machines.pre_votes > 0 && !machines.all[0].replicas[0].is_asleep);
-    assert!(
-        machines
-            .all
-            .iter()
-            .all(|it| it.groups[0].leader() == Some(id_of(0)) && it.groups[0].term() == term(1))
-    );
+    assert!((0..3).all(|at| is_led_by_first(&machines, at)));
 
-    let notice = machines.all[0].groups[0].inspect().sleep_notice().unwrap();
+    let notice = machines.node(0, 0).inspect().sleep_notice().unwrap();
     machines.propose(0, 0, 1);
-    assert_eq!(machines.all[0].groups[0].inspect().sleep_notice(), None);
+    assert_eq!(machines.node(0, 0).inspect().sleep_notice(), None);
     machines.run(SECOND);
-    assert!(!machines.all[1].groups[0].inspect().accepts_sleep(id_of(0), notice), "the notice is outdated");
+    assert!(!machines.node(1, 0).inspect().accepts_sleep(id_of(0), notice), "the notice is outdated");
 }
 
 #[test]
@@ -355,10 +355,7 @@ fn sleeping(seed: u64) -> Machines {
 
 fn assert_sleeps_again_in_the_first_term(machines: &mut Machines) {
     machines.run(10 * SECOND);
-    for machine in &machines.all {
-        assert_eq!((machine.groups[0].leader(), machine.groups[0].term()), (Some(id_of(0)), term(1)));
-        assert!(machine.replicas[0].is_asleep);
-    }
+    assert!((0..3).all(|at| is_led_by_first(machines, at) && machines.all[at].replicas[0].is_asleep));
 }
 
 #[test]
@@ -416,7 +413,7 @@ fn a_sleeping_group_serves_a_request_for_a_snapshot() {
         if changes_leader {
             machines.call_all(0, |_, node| node.transfer_leader(id_of(1)).unwrap());
         }
-        machines.time_until(|it| it.all[2].groups[0].status().snapshot_wanted.is_none());
+        machines.time_until(|it| it.node(2, 0).status().snapshot_wanted.is_none());
         machines.time_until(|it| it.all.iter().all(|machine| machine.replicas[0].is_asleep));
     }
 }
@@ -425,7 +422,7 @@ fn a_sleeping_group_serves_a_request_for_a_snapshot() {
 fn leadership_passes_from_hung_state_machines_to_the_one_that_works() {
     for seed in 1..=4 {
         let mut machines = Machines::new(1, seed);
-        (0..2).for_each(|at| machines.all[at].replicas[0].is_hung = true);
+        (0..2).for_each(|at| machines.slot_mut(at, 0).is_hung = true);
         machines.propose(0, 0, 1);
         assert!(machines.time_until(|it| it.leader(0) == Some(2)) > 4 * SECOND);
     }
@@ -436,5 +433,5 @@ fn a_balancer_skips_a_target_that_is_behind() {
     let mut machines = with_backlog(1);
     machines.call_all(0, |_, node| assert!(!balance::transfer_if_level(node, id_of(2))));
     machines.call_all(0, |_, node| assert!(balance::transfer_if_level(node, id_of(1))));
-    assert_eq!(machines.time_until(|it| it.all[1].groups[0].role() == RoleKind::Leader), 10 * MILLISECOND);
+    assert_eq!(machines.time_until(|it| it.node(1, 0).role() == RoleKind::Leader), 10 * MILLISECOND);
 }

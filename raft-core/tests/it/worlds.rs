@@ -1,8 +1,8 @@
 //! A few of the benchmark's random worlds. `raft-core/benches/worlds` runs many more.
 
-use crate::simulated::Ours;
-use crate::simulated::worlds::draw::World;
-use crate::simulated::worlds::judge::{Trials, trace};
+use workloads::simulated::Ours;
+use workloads::simulated::worlds::draw::World;
+use workloads::simulated::worlds::judge::{Trials, trace};
 
 #[test]
 fn trouble_leaves_no_trace() {

@@ -8,8 +8,8 @@ use raft_proto::{
     AppendEntries, Body, Entry, HardState, Index, LogPosition, Message, NodeId, Payload, Term, strategy,
 };
 
-use crate::prost;
 use crate::text::encoded;
+use cases::prost;
 
 /// Generates numbers of each length, mostly near the first or the last one of that length.
 pub fn number() -> impl Strategy<Value = u64> {

@@ -10,8 +10,8 @@ use raft_proto::wire::{self, DecodeError};
 use raft_proto::{AppendEntries, Body, Entry, Message, Propose};
 
 use crate::boundaries;
-use crate::prost::{self, Refusal};
 use crate::text::{bytes, encoded};
+use cases::prost::{self, Refusal};
 
 /// The memory that an error and the bookkeeping of one message may take.
 const SMALL: u64 = 2048;

@@ -16,8 +16,6 @@ mod by_hand_stored;
 mod frames;
 mod from_etcd;
 mod garbage;
-#[path = "../prost/mod.rs"]
-mod prost;
 mod prost_message;
 mod refusals;
 mod round_trip;

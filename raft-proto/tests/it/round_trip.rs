@@ -9,8 +9,8 @@ use raft_proto::strategy;
 use raft_proto::wire::{self, BufferTooSmall, DecodeError};
 use raft_proto::{Body, Payload};
 
-use crate::prost;
 use crate::text::encoded;
+use cases::prost;
 
 type Encode<T> = fn(&T, &mut BytesMut);
 type Decode<T> = fn(Bytes) -> Result<T, DecodeError>;

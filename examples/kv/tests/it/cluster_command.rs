@@ -37,7 +37,7 @@ impl Command {
             .arg(dir)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(crate::captured::output())
+            .stderr(cases::captured::output())
             .spawn()
             .unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());

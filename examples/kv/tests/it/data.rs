@@ -24,7 +24,7 @@ fn data_is_written_read_and_listed_from_the_command_line() {
     let mut put = node
         .command(&["put", "raw"])
         .stdin(Stdio::piped())
-        .stderr(crate::captured::output())
+        .stderr(cases::captured::output())
         .spawn()
         .unwrap();
     put.stdin.take().unwrap().write_all(b"\0\xff\n").unwrap();

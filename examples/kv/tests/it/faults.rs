@@ -190,7 +190,7 @@ fn the_command_line_injects_faults_and_tells_what_happens() {
     let mut watch = program()
         .args(["watch", "--url", &url])
         .stdout(Stdio::piped())
-        .stderr(crate::captured::output())
+        .stderr(cases::captured::output())
         .spawn()
         .unwrap();
     let output = BufReader::new(watch.stdout.take().unwrap());

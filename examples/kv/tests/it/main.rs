@@ -6,8 +6,6 @@
 mod access;
 mod authorities;
 mod bench;
-#[path = "../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
 mod certificates;
 mod cli;
 mod cluster_command;

@@ -113,7 +113,7 @@ fn the_command_line_manages_the_cluster_through_any_node() {
     let mut watch = node
         .command(&["status", "--watch", "--every-ms", "20"])
         .stdout(Stdio::piped())
-        .stderr(crate::captured::output())
+        .stderr(cases::captured::output())
         .spawn()
         .unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watch.stdout.take().unwrap()));

@@ -187,7 +187,7 @@ fn an_unknown_scenario_or_a_used_directory_is_rejected() {
 
 /// Starts a scenario and waits until it prints `line`. Returns the process and its output so far.
 fn begin(mut scenario: Command, line: &str) -> (Child, String) {
-    let mut child = scenario.stdout(Stdio::piped()).stderr(crate::captured::output()).spawn().unwrap();
+    let mut child = scenario.stdout(Stdio::piped()).stderr(cases::captured::output()).spawn().unwrap();
     let mut stdout = String::new();
     let mut byte = [0];
     while !stdout.contains(line) {

@@ -38,7 +38,7 @@ impl StatefulSet {
         });
         let mut command = self.command();
         command.args(arguments).args(["--stop-on-stdin-eof", "--log-level=error"]);
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(crate::captured::output()).spawn().unwrap()
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(cases::captured::output()).spawn().unwrap()
     }
 
     fn scale(&mut self, replicas: usize) {

@@ -39,7 +39,7 @@ impl Demo {
         let (mut command, path) = (self.command(id), self.dir.path().join(format!("output-{id}")));
         command.args(options).env("RAFT_KV_STOP_ON_STDIN_EOF", "1").stdin(Stdio::piped());
         Terminal(
-            command.stdout(File::create(&path).unwrap()).stderr(crate::captured::output()).spawn().unwrap(),
+            command.stdout(File::create(&path).unwrap()).stderr(cases::captured::output()).spawn().unwrap(),
             path,
         )
     }

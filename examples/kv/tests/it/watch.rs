@@ -158,7 +158,7 @@ fn the_command_ends_if_the_server_hangs() {
     let mut watch = cluster.nodes[0]
         .command(&["watch"])
         .stdout(Stdio::piped())
-        .stderr(crate::captured::output())
+        .stderr(cases::captured::output())
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();

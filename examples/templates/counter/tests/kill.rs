@@ -1,10 +1,5 @@
 //! Runs the three processes, and kills one of them.
 
-#[path = "../../../runtime/host/tests/addresses/mod.rs"]
-mod addresses;
-#[path = "../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -51,7 +46,7 @@ impl Node {
         let mut process = command("start", id, directory, addresses)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(captured::output())
+            .stderr(cases::captured::output())
             .spawn()
             .unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
@@ -93,7 +88,7 @@ fn count(nodes: &mut [Option<Node>], from: u64, to: u64) -> usize {
 #[test]
 fn the_count_survives_a_killed_leader() {
     let directory = tempfile::tempdir().unwrap();
-    let addresses: Vec<String> = addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
+    let addresses: Vec<String> = cases::addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
     bootstrap(directory.path(), &addresses);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
@@ -117,7 +112,7 @@ fn the_count_survives_a_killed_leader() {
 #[test]
 fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
     let directory = tempfile::tempdir().unwrap();
-    let addresses: Vec<String> = addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
+    let addresses: Vec<String> = cases::addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
     bootstrap(directory.path(), &addresses);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
@@ -141,7 +136,7 @@ fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
 #[test]
 fn a_node_that_lost_its_file_finds_a_leader_that_joined_later() {
     let directory = tempfile::tempdir().unwrap();
-    let addresses: Vec<String> = addresses::free(4).into_iter().map(|(_, addr)| addr).collect();
+    let addresses: Vec<String> = cases::addresses::free(4).into_iter().map(|(_, addr)| addr).collect();
     bootstrap(directory.path(), &addresses[..3]);
     let start = |id: usize| Some(Node::start(id, directory.path(), &addresses[..id.max(3)]));
     let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
@@ -170,7 +165,7 @@ fn a_node_that_lost_its_file_finds_a_leader_that_joined_later() {
 #[test]
 fn only_a_bootstrap_creates_a_cluster_and_only_once() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, addresses) = (directory.path(), [addresses::free(1).remove(0).1]);
+    let (path, addresses) = (directory.path(), [cases::addresses::free(1).remove(0).1]);
     assert!(refusal(command("1", 1, path, &addresses)).contains("usage"));
 
     let mut early = Node::start(1, path, &addresses);
@@ -219,7 +214,7 @@ fn a_new_file_is_private() {
 #[test]
 fn a_line_that_is_not_utf_8_gets_an_error_and_a_byte_order_mark_is_harmless() {
     let directory = tempfile::tempdir().unwrap();
-    let addresses: Vec<String> = addresses::free(1).into_iter().map(|(_, addr)| addr).collect();
+    let addresses: Vec<String> = cases::addresses::free(1).into_iter().map(|(_, addr)| addr).collect();
     bootstrap(directory.path(), &addresses);
     let mut node = Node::start(1, directory.path(), &addresses);
     node.process.stdin.as_ref().unwrap().write_all(b"\xeb").unwrap();

@@ -11,7 +11,7 @@ use raft_core::{Committed, Config, MemoryStorage, Message, NodeId, Pending, RawN
 const NO_SNAPSHOTS: &str = "this program has no snapshots: see raft-core's example `four`";
 
 /// Returns how many nodes have applied the command after 100 ticks.
-pub(crate) fn replicate(seed: u64) -> Result<u32, Box<dyn Error>> {
+pub fn replicate(seed: u64) -> Result<u32, Box<dyn Error>> {
     let ids = || (1..=3).filter_map(NodeId::new);
     // Bootstrap only once. A restart needs the stored log, or `MemoryStorage::joining` if it is lost.
     let start = |id| {

@@ -1,22 +1,9 @@
-//! Three nodes in a WebAssembly program without an operating system. The script `run` builds and runs it.
+//! Three nodes without an operating system, in WebAssembly or, with `cortex-m`, on a microcontroller.
 
 #![no_std]
 
 extern crate alloc;
 
-mod cluster;
-
-#[global_allocator]
-static HEAP: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
-
-// If a dependency used `std`, this would be a second handler, and the program wouldn't compile.
-#[panic_handler]
-fn stop(_: &core::panic::PanicInfo) -> ! {
-    core::arch::wasm32::unreachable()
-}
-
-/// Returns how many nodes have applied the command after 100 ticks. Pass a new random `seed` each time.
-#[unsafe(no_mangle)]
-pub extern "C" fn run(seed: u32) -> u32 {
-    cluster::replicate(seed.into()).unwrap_or(0)
-}
+pub mod cluster;
+#[cfg(target_arch = "wasm32")]
+mod wasm;

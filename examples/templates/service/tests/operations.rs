@@ -1,10 +1,5 @@
 //! Runs the service in processes of its own, and does to it what operators and accidents do.
 
-#[path = "../../../runtime/host/tests/addresses/mod.rs"]
-mod addresses;
-#[path = "../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
-
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -61,7 +56,8 @@ struct Service {
 
 impl Service {
     fn start(nodes: u64) -> Service {
-        let (dir, addrs) = (tempfile::tempdir().unwrap(), addresses::free(nodes).into_iter().collect());
+        let (dir, addrs) =
+            (tempfile::tempdir().unwrap(), cases::addresses::free(nodes).into_iter().collect());
         let mut service = Service { dir, addrs, nodes: BTreeMap::new(), attempts: 0, count: 0 };
         for id in 1..=nodes {
             assert!(service.command(id, "bootstrap").status().unwrap().success());
@@ -77,7 +73,7 @@ impl Service {
 
     fn command(&self, id: u64, verb: &str) -> Command {
         let mut command = program();
-        command.stderr(captured::output()).arg(verb).arg(id.to_string()).arg(self.data_dir(id));
+        command.stderr(cases::captured::output()).arg(verb).arg(id.to_string()).arg(self.data_dir(id));
         command.args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")));
         command
     }
@@ -157,7 +153,7 @@ fn a_line_without_a_verb_prints_the_usage() {
 fn a_machine_is_replaced_and_all_addresses_change() {
     let mut service = Service::start(3);
     service.increment(10);
-    service.addrs.insert(4, addresses::free(1).remove(0).1);
+    service.addrs.insert(4, cases::addresses::free(1).remove(0).1);
     service.start_node(4);
     let add = format!("add 4 {}", service.addrs[&4]);
     for (request, voters) in [(add.as_str(), "voters: [1, 2, 3, 4]"), ("remove 2", "voters: [1, 3, 4]")] {
@@ -171,7 +167,8 @@ fn a_machine_is_replaced_and_all_addresses_change() {
 
     let ids: Vec<u64> = service.nodes.keys().copied().collect();
     ids.iter().for_each(|id| service.kill(*id));
-    service.addrs = ids.iter().copied().zip(addresses::free(3).into_iter().map(|(_, addr)| addr)).collect();
+    service.addrs =
+        ids.iter().copied().zip(cases::addresses::free(3).into_iter().map(|(_, addr)| addr)).collect();
     ids.iter().for_each(|id| service.start_node(*id));
     service.increment(10);
     service.check();

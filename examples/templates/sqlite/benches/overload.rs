@@ -6,8 +6,6 @@
 //!
 //! Each load lasts for SECONDS, and uses the first NODES nodes in turn.
 
-#[path = "../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
 #[expect(dead_code, reason = "no node fails or joins")]
 #[path = "../tests/cluster/mod.rs"]
 mod cluster;

@@ -1,8 +1,6 @@
 //! Runs the database in processes of its own, kills them under load, and compares their files.
 
 mod backups;
-#[path = "../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
 mod cluster;
 mod formats;
 #[path = "../benches/scale/measure.rs"]
@@ -14,7 +12,7 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
-use cluster::{Cluster, addresses};
+use cluster::Cluster;
 use rusqlite::Connection;
 
 const CLIENTS: usize = 16;

@@ -27,7 +27,7 @@ fn the_lines_for_host_in_the_readme_are_a_doctest() {
 fn no_program_ends_at_a_line_that_is_not_utf_8() {
     for source in [
         include_str!("../../../../examples/runtime/host/README.md"),
-        include_str!("../../../../examples/templates/sockets/main.rs"),
+        include_str!("../../../../examples/templates/sockets/src/main.rs"),
     ] {
         assert!(!source.contains("stdin().lines()"), "split the input as bytes, and decode each line");
     }

@@ -1,11 +1,11 @@
-//! Checks that no test is left out by a manifest.
+//! Checks that no test is left out by a manifest or a ring, and that no package includes another's files.
 
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
-use crate::texts;
+use crate::{ROOT, texts};
 
 /// The languages of code blocks that `cargo test` doesn't compile.
 const OTHER_LANGUAGES: [&str; 5] = ["text", "console", "json", "toml", "sh"];
@@ -18,14 +18,55 @@ fn has_example(text: &str) -> bool {
     fences.step_by(2).any(|language| !OTHER_LANGUAGES.contains(&language))
 }
 
+fn cargo(arguments: &[&str]) -> String {
+    let output = Command::new(env!("CARGO")).args(arguments).current_dir(ROOT).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn metadata() -> Value {
+    serde_json::from_str(&cargo(&["metadata", "--no-deps", "--offline", "--format-version", "1"])).unwrap()
+}
+
+/// CI runs the three rings, and not the whole workspace.
+#[test]
+fn each_package_with_tests_is_in_exactly_one_ring() {
+    let (metadata, commands) = (metadata(), cargo(&["--list"]));
+    let aliases = commands.lines().filter(|line| line.trim_start().starts_with("test-"));
+    let patterns = Vec::from_iter(aliases.flat_map(|line| line.split(" -p ").skip(1)));
+    for package in metadata["packages"].as_array().unwrap() {
+        let name = package["name"].as_str().unwrap();
+        let matches = |it: &&&str| it.strip_suffix('*').map_or(**it == name, |start| name.starts_with(start));
+        let is_core = metadata["workspace_default_members"].as_array().unwrap().contains(&package["id"]);
+        let rings = usize::from(is_core) + patterns.iter().filter(matches).count();
+        let has_tests = |target: &Value| target["test"] == true || target["doctest"] == true;
+        let least = usize::from(package["targets"].as_array().unwrap().iter().any(has_tests));
+        assert!((least..=1).contains(&rings), "{name} is in {rings} rings: see .cargo/config.toml");
+    }
+}
+
+#[test]
+fn no_module_is_a_file_of_another_package() {
+    let package = |file: &Path| {
+        let file = file.canonicalize().unwrap();
+        file.ancestors().find(|directory| directory.join("Cargo.toml").exists()).map(Path::to_owned)
+    };
+    for (name, text) in texts().iter().filter(|(name, _)| name.ends_with(".rs")) {
+        let file = Path::new(ROOT).join(name);
+        for path in
+            text.lines().filter_map(|line| line.trim().strip_prefix("#[path = \"")?.strip_suffix("\"]"))
+        {
+            let is_own = package(&file.parent().unwrap().join(path)) == package(&file);
+            assert!(is_own, "{name} includes {path}: move shared code to a library, such as fuzz/cases");
+        }
+    }
+}
+
 /// Programs and libraries without tests aren't compiled as tests, which saves time. Their manifests say so.
 #[test]
 fn code_that_is_not_tested_has_no_tests() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-    let arguments = ["metadata", "--no-deps", "--offline", "--format-version", "1"];
-    let output = Command::new(env!("CARGO")).args(arguments).current_dir(&root).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let root = Path::new(ROOT).canonicalize().unwrap();
+    let metadata = metadata();
     let packages = metadata["packages"].as_array().unwrap();
     let targets: Vec<&Value> =
         packages.iter().flat_map(|package| package["targets"].as_array().unwrap()).collect();

@@ -6,8 +6,8 @@ use raft_core::{Bytes, NodeId, RawNode};
 use raft_disk::DiskStorage;
 use raft_kit::{Command, EventLoop, Input, Io};
 
-use crate::journal::glue::Simulated as Journal;
 use crate::short_report;
+use raft_example_journal::glue::Simulated as Journal;
 
 /// The journal on `DiskStorage`, with a file of its own that it needs as soon as it has a term.
 struct WithFile<const SYNCS_DIRECTORY: bool>(Journal);

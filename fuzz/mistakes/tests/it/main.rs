@@ -3,13 +3,6 @@
 mod directories;
 mod fetching;
 mod forwarding;
-#[path = "../../../../examples/templates/journal"]
-mod journal {
-    pub(crate) mod glue;
-    #[allow(dead_code, reason = "the kit reports no broken connections")]
-    mod server;
-    mod state;
-}
 #[path = "../../src/pipeline.rs"]
 mod pipeline;
 mod plans;

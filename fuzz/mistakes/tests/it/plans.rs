@@ -9,7 +9,7 @@ use raft_core::{RawNode, SnapshotMetadata};
 use raft_kit::hash::mix;
 use raft_kit::{Command, EventLoop, Input, Io, Plan, fuzz, mutate};
 
-use crate::{journal, pipeline};
+use crate::pipeline;
 
 thread_local! {
     static DIGEST: Cell<u64> = const { Cell::new(1) };
@@ -67,7 +67,7 @@ impl<L: EventLoop> EventLoop for Watched<L> {
 #[test]
 fn the_plans_of_a_version_keep_their_runs() {
     for plan in (0..12).map(Plan::from_seed) {
-        plan.run::<Watched<journal::glue::Simulated>>().unwrap();
+        plan.run::<Watched<raft_example_journal::glue::Simulated>>().unwrap();
         plan.run::<Watched<pipeline::Simulated>>().unwrap();
     }
     assert_eq!(

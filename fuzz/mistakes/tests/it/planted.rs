@@ -9,7 +9,7 @@ use raft_mistakes::{MISTAKES, fuzz, run};
 #[test]
 fn each_mistake_is_found_and_named() {
     let mut wrong = Vec::new();
-    for mistake in cases::among(MISTAKES.iter().filter(|it| !it.starts_with("harmless/"))) {
+    for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
         match (0..200).find_map(|seed| run(mistake, &Plan::from_seed(seed)).err()) {
             Some(finding)
                 if finding
@@ -24,7 +24,7 @@ fn each_mistake_is_found_and_named() {
 
 #[test]
 fn the_first_input_of_a_fuzzer_names_each_mistake() {
-    for mistake in cases::among(MISTAKES.iter().filter(|it| !it.starts_with("harmless/"))) {
+    for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
         let panic = std::thread::spawn(|| fuzz(mistake, &[])).join().expect_err(mistake);
         let report = panic.downcast::<String>().unwrap();
         let is_named = |duty| report.starts_with(&format!("neglected duty `{duty}`"));
@@ -34,7 +34,7 @@ fn the_first_input_of_a_fuzzer_names_each_mistake() {
 
 #[test]
 fn harmless_changes_raise_no_alarm() {
-    for change in cases::among(MISTAKES.iter().filter(|it| it.starts_with("harmless/"))) {
+    for change in MISTAKES.iter().filter(|it| it.starts_with("harmless/")) {
         let runs = (10..16)
             .map(|seed| run(change, &Plan::from_seed(seed)).unwrap_or_else(|it| panic!("{change}: {it}")));
         assert!(runs.map(|it| it.writes.min(it.snapshots).min(it.crashes)).sum::<u64>() > 0, "{change}");

@@ -45,18 +45,18 @@ impl<T> Arena<T> {
 
 /// Gives each distinct value a number. Values are equal if their keys are.
 #[derive(Debug)]
-pub(super) struct Interner<K, T> {
+pub struct Interner<K, T> {
     ids: RwLock<HashMap<K, u32, Words>>,
     values: Arena<T>,
 }
 
 impl<K: Clone + Hash + Eq, T> Interner<K, T> {
-    pub(super) fn new() -> Interner<K, T> {
+    pub fn new() -> Interner<K, T> {
         Interner { ids: RwLock::new(HashMap::default()), values: Arena::new() }
     }
 
     /// Returns the number of the value with this key. Calls `make` to create the value if the key is new.
-    pub(super) fn intern(&self, key: &K, make: impl FnOnce() -> T) -> u32 {
+    pub fn intern(&self, key: &K, make: impl FnOnce() -> T) -> u32 {
         const POISONED: &str = "no thread panics while it holds the lock";
         if let Some(id) = self.ids.read().expect(POISONED).get(key) {
             return *id;
@@ -70,11 +70,11 @@ impl<K: Clone + Hash + Eq, T> Interner<K, T> {
     }
 
     /// Returns the value with this number.
-    pub(super) fn get(&self, id: u32) -> &T {
+    pub fn get(&self, id: u32) -> &T {
         self.values.get(id).expect("the number came from `intern`")
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.ids.read().map_or(0, |ids| ids.len())
     }
 }

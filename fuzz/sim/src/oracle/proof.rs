@@ -33,22 +33,22 @@ use crate::members::{Members, Set};
 
 /// The durable state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stored {
-    pub(crate) hard: HardState,
-    pub(crate) log: LogPosition,
+pub struct Stored {
+    pub hard: HardState,
+    pub log: LogPosition,
     /// The index that the snapshot or a durable state machine covers.
-    pub(crate) applied: Index,
+    pub applied: Index,
 }
 
 /// The state of a running node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Memory {
-    pub(crate) hard: HardState,
-    pub(crate) log: LogPosition,
-    pub(crate) role: RoleKind,
-    pub(crate) is_full: bool,
+pub struct Memory {
+    pub hard: HardState,
+    pub log: LogPosition,
+    pub role: RoleKind,
+    pub is_full: bool,
     /// The configuration of a candidate or leader.
-    pub(crate) members: Option<Members>,
+    pub members: Option<Members>,
 }
 
 /// A campaign. It begins when the candidate's own vote is durable.
@@ -117,7 +117,7 @@ struct Requests {
 
 /// The history that the invariant refers to.
 #[derive(Debug)]
-pub(crate) struct Proof {
+pub struct Proof {
     terms: Terms,
     leaders: BTreeMap<Term, Leader>,
     nodes: Vec<Past>,
@@ -125,7 +125,7 @@ pub(crate) struct Proof {
 
 impl Proof {
     /// Returns the checks for the nodes 1 to `nodes`, which begin with this entry and configuration.
-    pub(crate) fn new(nodes: usize, root: Change) -> Proof {
+    pub fn new(nodes: usize, root: Change) -> Proof {
         let past = |id| {
             let is_founding = root.1.contains(id);
             let old = BTreeMap::from([(root.0.term, root.0.index)]);
@@ -136,14 +136,14 @@ impl Proof {
     }
 
     /// Records that a node begins a new process.
-    pub(crate) fn on_start(&mut self, id: NodeId) {
+    pub fn on_start(&mut self, id: NodeId) {
         let past = self.past_mut(id);
         past.process += 1;
         (past.memory, past.first_log) = (None, past.stored.log);
     }
 
     /// Records that a node has lost its disk.
-    pub(crate) fn on_replaced(&mut self, id: NodeId) {
+    pub fn on_replaced(&mut self, id: NodeId) {
         let past = self.past_mut(id);
         (past.stored, past.is_torn) = (Stored::default(), false);
         self.on_loss(id);
@@ -151,7 +151,7 @@ impl Proof {
 
     /// Records that a node has crashed while a requested snapshot rewrote its entries. A founder whose log
     /// `is_intact`, without a commit index, has lost only its standing, which is a `restart` in the proof.
-    pub(crate) fn on_torn(&mut self, id: NodeId, is_intact: bool) {
+    pub fn on_torn(&mut self, id: NodeId, is_intact: bool) {
         if !(is_intact && self.past(id).is_founding) {
             self.past_mut(id).is_torn = true;
             self.on_loss(id);

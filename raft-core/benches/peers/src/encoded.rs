@@ -9,9 +9,9 @@ use std::io::Read;
 use bytes::{Bytes, BytesMut};
 use raft_proto::wire::FrameReader;
 
-use crate::harness::catch_up::CatchUp;
-use crate::harness::replicate::{Load, Pipeline, Replicate};
-use crate::harness::{Node, Replica, Setup, Spec, Tally};
+use workloads::harness::catch_up::Backlog;
+use workloads::harness::replicate::{Load, Pipeline, Replicate};
+use workloads::harness::{Node, Replica, Setup, Spec, Tally};
 
 /// A core's encoding. Decoded commands refer to the buffer, if the core allows that.
 pub(crate) trait Wire: Node {
@@ -27,7 +27,7 @@ pub(crate) fn all<N: Wire + 'static>() -> Vec<Spec> {
         Spec::new("E3", "entry", |_| Replicate::<Encoded<N>>::boxed(Setup::of(3), Load::batches(4_096))),
         Spec::new("E5", "entry", |_| Replicate::<Encoded<N>>::boxed(Setup::of(25), Load::batches(256))),
         Spec::new("E6", "entry", |_| Box::new(Pipeline::<Encoded<N>>::new(256))),
-        Spec::new("E9", "entry", |_| Box::new(CatchUp::<Encoded<N>>::new(100_000, 1 << 20))),
+        Spec::new("E9", "entry", |_| Box::new(Backlog::<Encoded<N>>::new(100_000, 1 << 20))),
         Spec::new("S1", "entry", |_| Replicate::<Encoded<N, Streams>>::boxed(Setup::of(3), Load::single(16))),
         Spec::new("S2", "entry", |_| {
             Replicate::<Encoded<N, Streams>>::boxed(Setup::of(3), Load::batches(256))
@@ -156,7 +156,7 @@ impl<N: Wire> Node for Encoded<N> {
 }
 
 #[cfg(not(feature = "layer"))]
-impl Wire for crate::ours::Ours {
+impl Wire for workloads::ours::Ours {
     fn encode(message: &raft_proto::Message) -> Bytes {
         let mut bytes = BytesMut::new();
         raft_proto::wire::encode_message(message, &mut bytes);

@@ -3,16 +3,6 @@
 
 mod allocator;
 mod encoded;
-#[path = "../../harness/mod.rs"]
-mod harness;
-#[path = "../../../../raft-proto/benches/large/mod.rs"]
-mod large;
-#[cfg(not(feature = "layer"))]
-#[path = "../../ours/mod.rs"]
-mod ours;
-#[cfg(not(feature = "layer"))]
-#[path = "../../../../raft-proto/benches/ours/mod.rs"]
-mod ours_encoded;
 mod paxos;
 mod theirs;
 
@@ -38,8 +28,9 @@ use large::Encoding;
 #[cfg(feature = "layer")]
 use layered::theirs::{TheirCodec as OurCodec, Theirs as Ours, Theirs as OursShared};
 use theirs::{TheirCodec, Theirs};
+use workloads::{harness, large};
 #[cfg(not(feature = "layer"))]
-use {ours::Ours, ours_encoded::OurCodec};
+use workloads::{our_codec::OurCodec, ours, ours::Ours};
 
 #[cfg(not(feature = "layer"))]
 type OursShared = Ours<ours::Shared>;

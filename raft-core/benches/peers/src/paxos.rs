@@ -12,8 +12,8 @@ use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use omnipaxos_storage::memory_storage::MemoryStorage;
 
-use crate::harness::replicate::{Grown, Load, Pipeline, Replicate};
-use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Replica, Scale, Setup, Spec, Tally, Workload};
+use workloads::harness::replicate::{Grown, Load, Pipeline, Replicate};
+use workloads::harness::{COMPACT_EVERY, COMPACT_KEEPS, Replica, Scale, Setup, Spec, Tally, Workload};
 
 /// Returns the workloads. Each name is that of our workload, a slash, and the type of the commands.
 pub fn all() -> Vec<Spec> {

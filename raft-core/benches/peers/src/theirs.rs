@@ -8,10 +8,10 @@ use raft_proto::wire::FrameWriter;
 
 use super::raft;
 use crate::encoded::Wire;
-use crate::harness::codec::{Codec, ENTRIES};
-use crate::harness::weight::{Parts, Weighed};
-use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
-use crate::large::Encoding;
+use workloads::harness::codec::{Codec, ENTRIES};
+use workloads::harness::weight::{Parts, Weighed};
+use workloads::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
+use workloads::large::Encoding;
 
 /// The crate's in-memory log. It copies all requested entries before it applies the limit, which makes
 /// catching up quadratic. Workloads that measure catching up therefore read it one page at a time.

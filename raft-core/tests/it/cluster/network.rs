@@ -2,9 +2,9 @@
 
 use raft_core::{Message, StepError};
 
-use super::Cluster;
+use super::{Cluster, Log};
 
-impl Cluster {
+impl<S: Log> Cluster<S> {
     /// Delivers messages until there are none.
     pub fn settle(&mut self) {
         for n in self.numbers() {

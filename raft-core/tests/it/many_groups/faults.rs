@@ -67,7 +67,7 @@ impl World {
     }
 
     fn node(&self, at: usize, group: usize) -> &RawNode<ColdLog> {
-        &self.machines.all[at].groups[group]
+        self.machines.node(at, group)
     }
 
     /// Returns the machines that store a replica of the group.
@@ -101,8 +101,9 @@ impl World {
             18..40 if at != other => self.machines.connect(at, other),
             40..50 if is_up => {
                 let group = self.rng.usize(..GROUPS);
-                let replica = &mut self.machines.all[at].replicas[group];
-                replica.is_hung = replica.exists && !replica.is_hung && self.rng.u8(..4) == 0;
+                let exists = self.machines.all[at].replicas[group].exists;
+                let slot = self.machines.slot_mut(at, group);
+                slot.is_hung = exists && !slot.is_hung && self.rng.u8(..4) == 0;
             }
             50..80 if is_up => (0..GROUPS).for_each(|group| self.machines.compact(at, group)),
             _ => {}
@@ -149,7 +150,7 @@ impl World {
 
     fn heal(&mut self) {
         for at in 0..MAX_MACHINES {
-            self.machines.all[at].replicas.iter_mut().for_each(|replica| replica.is_hung = false);
+            (0..GROUPS).for_each(|group| self.machines.slot_mut(at, group).is_hung = false);
             if !self.machines.all[at].is_up {
                 self.machines.start(at);
             }
@@ -180,7 +181,7 @@ impl World {
             let replicas = &self.machines.all[at].replicas;
             let awaits_split = self.parents.get(&group).is_some_and(|parent| {
                 let is_coming = replicas[*parent].exists || self.members(*parent).contains(&at);
-                is_coming && !replicas[*parent].state.children.contains(&group)
+                is_coming && !self.machines.children(at, *parent).any(|child| child == group)
             });
             let is_unknown_to = |member: &usize| {
                 let membership = self.node(*member, group).membership();
@@ -224,11 +225,12 @@ impl World {
 
     /// Returns whether a machine has its replicas of the groups that were split from this one.
     fn knows_all_splits(&self, at: usize, leader: usize, group: usize) -> bool {
-        let state = &self.machines.all[leader].replicas[group].state;
-        let lacks =
-            |new: &usize| self.members(*new).contains(&at) && !self.machines.all[at].replicas[*new].exists;
-        state.applied == self.node(leader, group).inspect().last_position()
-            && !state.children.iter().any(lacks)
+        let lacks = |new| self.members(new).contains(&at) && !self.machines.all[at].replicas[new].exists;
+        self.has_applied_all(leader, leader, group) && !self.machines.children(leader, group).any(lacks)
+    }
+
+    fn has_applied_all(&self, at: usize, leader: usize, group: usize) -> bool {
+        self.node(at, group).applied_index() == self.node(leader, group).inspect().last_index()
     }
 
     /// Lets the replicas that wait for a snapshot campaign, as the guide advises.
@@ -272,14 +274,13 @@ impl World {
 
     fn has_caught_up(&self, group: usize) -> bool {
         let Some(leader) = self.machines.leader(group) else { return false };
-        let state = |at: usize| &self.machines.all[at].replicas[group].state;
         let is_level = |at| {
             let status = self.node(at, group).inspect().basic_status();
-            state(at) == state(leader)
+            self.has_applied_all(at, leader, group)
                 && status.standing == Standing::Full
                 && status.snapshot_wanted.is_none()
         };
-        state(leader).applied == self.node(leader, group).inspect().last_position()
+        self.has_applied_all(leader, leader, group)
             && !self.moves.contains_key(&group)
             && self.members(group).into_iter().all(is_level)
     }
@@ -350,7 +351,7 @@ fn run(seed: u64) -> Result<(), String> {
 /// `RAFT_RECIPE_SEEDS=100..200` runs other seeds.
 #[test]
 fn all_groups_recover_from_random_faults() {
-    let seeds: Vec<u64> = std::env::var("RAFT_RECIPE_SEEDS").map_or(cases::among(0..120).collect(), |text| {
+    let seeds: Vec<u64> = std::env::var("RAFT_RECIPE_SEEDS").map_or((0..cases::of(120)).collect(), |text| {
         let (first, end) = text.split_once("..").expect("a range of seeds, such as 100..200");
         (first.parse().unwrap()..end.parse().unwrap()).collect()
     });

@@ -10,6 +10,7 @@ use raft_core::{Entries, Index, StorageError};
 const MAX_PAGES: usize = 8;
 
 /// A read for your background thread.
+#[derive(Clone)]
 pub struct Fetch {
     pub range: Range<Index>,
     pub max_bytes: u64,
@@ -17,7 +18,7 @@ pub struct Fetch {
 }
 
 /// The entries of one group that are in memory.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct PageCache {
     pages: VecDeque<Entries>,
     /// The first indexes of the reads under way, and the reads that the thread hasn't got yet.

@@ -149,7 +149,7 @@ fn a_backup_passes_through_a_pipe() {
     let command =
         |servers: &Servers, verb| servers.cluster.nodes[0].command(&[verb, "-", "--token-file", &token]);
     let mut backup =
-        command(&old, "backup").stdout(Stdio::piped()).stderr(crate::captured::output()).spawn().unwrap();
+        command(&old, "backup").stdout(Stdio::piped()).stderr(cases::captured::output()).spawn().unwrap();
     command(&new, "restore").stdin(backup.stdout.take().unwrap()).succeeds();
     assert!(backup.wait().unwrap().success());
     assert!(all(&new.clients[0]).kvs == all(&old.clients[0]).kvs);

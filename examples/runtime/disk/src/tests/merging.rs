@@ -93,7 +93,7 @@ fn remains(nodes: &mut [Node]) -> Vec<Remains> {
 }
 
 fn seeds() -> impl Iterator<Item = (Rng, GroupId)> {
-    (0..SEEDS).map(|seed| {
+    (0..cases::of(SEEDS)).map(|seed| {
         println!("seed {seed}");
         (Rng::with_seed(seed), if seed % 2 == 0 { GroupId::FIRST } else { OTHER })
     })
@@ -122,16 +122,16 @@ fn a_merge_is_the_start_of_a_leaders_log_and_admits_each_loss() {
                     "{:?}",
                     remains.iter().map(Remains::damage).collect::<Vec<_>>()
                 );
-                complete += usize::from(round > 0);
+                complete += u64::from(round > 0);
             }
-            incomplete += usize::from(lost.is_some());
+            incomplete += u64::from(lost.is_some());
             if round == 0 {
                 assert_eq!((Some(merged.last()), lost), (nodes.iter().filter_map(Node::last).max(), None));
             }
             (0..2 + round * 2).for_each(|_| spoil(nodes[random.usize(..3)].dir.path(), &mut random));
         }
     }
-    assert!(complete > 50 && incomplete > 50, "{complete} complete, {incomplete} incomplete");
+    assert!(u64::min(complete, incomplete) > cases::of(50), "{complete} complete, {incomplete} incomplete");
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn a_start_with_damage_fails_or_has_lost_nothing() {
             let log = disk.reader.group(group, &members());
             assert_eq!(read_all(&log), node.log[log.first_index().get() as usize - 1..]);
             assert_eq!(log.initial_state().0.term.get(), node.term);
-            salvaged += log.damage().len();
+            salvaged += log.damage().len() as u64;
         }
     }
-    assert!(salvaged > 10, "{salvaged}");
+    assert!(salvaged > cases::of(10), "{salvaged}");
 }
 
 #[test]

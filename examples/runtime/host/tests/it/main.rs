@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-#[path = "../addresses/mod.rs"]
-mod addresses;
 mod disk;
 mod machines;
 mod nodes;

@@ -163,7 +163,7 @@ fn a_wrong_digest_is_found_without_bad_machines() {
 
 #[test]
 fn the_bugs_of_a_machine_on_disk_are_found() {
-    for (behaviour, words) in cases::among([
+    for (behaviour, words) in [
         (Behaviour::WritesAtDrop, "must keep both once `sync` has returned"),
         (Behaviour::IgnoresRecords, "`records` doesn't return the records"),
         (Behaviour::LosesRecords, "must store each batch and its records"),
@@ -171,7 +171,7 @@ fn the_bugs_of_a_machine_on_disk_are_found() {
         (Behaviour::SnapshotLacksCount, "A snapshot must hold the whole state"),
         (Behaviour::SnapshotLacksRecords, "must include the records of that moment"),
         (Behaviour::SnapshotIsLate, "must include the records of that moment"),
-    ]) {
+    ] {
         find(words, |seed| database(seed, behaviour));
     }
 }

@@ -1,8 +1,6 @@
 //! Runs the server and its writer in simulated clusters, which check their duties.
 
-mod glue;
-
-use glue::Simulated;
+use raft_example_async_writer::glue::Simulated;
 use raft_kit::Plan;
 
 #[test]

@@ -1,10 +1,8 @@
 //! Runs the server in simulated clusters, which check its duties.
 
-mod glue;
-
 use raft_kit::replay;
 
-use glue::Simulated;
+use raft_example_counter::glue::Simulated;
 
 #[test]
 fn the_server_keeps_its_duties() {

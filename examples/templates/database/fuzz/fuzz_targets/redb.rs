@@ -1,9 +1,6 @@
 #![no_main]
 
-#[path = "../../tests/simulated/glue.rs"]
-mod glue;
-#[path = "../../tests/simulated/redb_glue.rs"]
-mod redb_glue;
+use raft_example_database::glue;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| raft_kit::fuzz::<glue::Simulated<redb::Database>>(data));
 libfuzzer_sys::fuzz_mutator!(|data: &mut [u8], size: usize, max: usize, seed: u32| {

@@ -9,7 +9,7 @@ use raft_example_database::database::{Batch, Database, Result};
 use raft_example_database::tables::Tables;
 use raft_kit::{Command, Duty, EventLoop, Input, Io, Plan, Reply, Store};
 
-use crate::glue::{Lent, Open};
+use raft_example_database::glue::{Lent, Open};
 
 struct Buffered {
     store: Lent<Store>,

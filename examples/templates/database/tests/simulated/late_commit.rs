@@ -8,7 +8,7 @@ use raft_core::proto::wire;
 use raft_example_database::database::{Batch, Database, Result};
 use raft_kit::{Io, Plan, Store};
 
-use crate::glue::{Lent, Open, Simulated};
+use raft_example_database::glue::{Lent, Open, Simulated};
 
 /// The number of nodes that have started with their state ahead, and have then written again.
 static RESTARTS: AtomicUsize = AtomicUsize::new(0);

@@ -1,17 +1,14 @@
 //! Runs the server in simulated clusters, which check its duties.
 
 mod background;
-mod glue;
 mod late_commit;
-#[cfg(feature = "redb")]
-mod redb_glue;
 mod storage;
 #[cfg(feature = "redb")]
 mod volatile_redb;
 
 use raft_kit::{EventLoop, Plan, Summary};
 
-use glue::Simulated;
+use raft_example_database::glue::Simulated;
 
 fn run<L: EventLoop>(plan: Plan) -> Summary {
     plan.run::<L>().unwrap_or_else(|finding| panic!("{}", finding.shrink::<L>()))

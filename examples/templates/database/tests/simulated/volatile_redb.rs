@@ -5,7 +5,7 @@ use std::ops::Range;
 use raft_example_database::database::{Batch, Database, Result};
 use raft_kit::{Duty, Io, Plan};
 
-use crate::glue::{Open, Simulated};
+use raft_example_database::glue::{Open, Simulated};
 
 /// Only its first write, which has the initial voters, is durable.
 struct Volatile {

@@ -4,13 +4,9 @@
 #![no_std]
 #![no_main]
 
-extern crate alloc;
-
-#[path = "../../src/cluster.rs"]
-mod cluster;
-
 use cortex_m_semihosting::{debug, hprintln};
 use linked_list_allocator::LockedHeap;
+use raft_example_no_std::cluster;
 
 const HEAP_BYTES: usize = 16 << 10;
 

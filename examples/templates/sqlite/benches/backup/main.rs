@@ -4,10 +4,6 @@
 //! cargo bench -p raft-example-sqlite --bench backup --profile dev -- MEMORY_MIB DATABASE_MIB
 //! ```
 
-#[path = "../../../../runtime/host/tests/addresses/mod.rs"]
-mod addresses;
-#[path = "../../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
 mod steps;
 #[path = "../../tests/terminal/mod.rs"]
 mod terminal;

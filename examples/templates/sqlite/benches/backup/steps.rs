@@ -7,7 +7,6 @@ use std::{fs, thread};
 
 use rusqlite::Connection;
 
-use crate::addresses;
 use crate::terminal::{Terminal, command};
 
 /// Runs a step. Returns its time, and on Linux the peak resident memory of the process so far.
@@ -45,7 +44,7 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     let limit =
         if cfg!(target_os = "linux") { format!("ulimit -d {}", memory_mib << 10) } else { String::new() };
     let open = |arguments: &str| Terminal::open(command(directory, &limit, arguments));
-    let addrs = addresses::free(2);
+    let addrs = cases::addresses::free(2);
     let (first, second) = (&addrs[0].1, &addrs[1].1);
     let create = |verb: &str, source: &str, rows: u64| {
         let created = measure(&open(&format!("{verb} 1 {verb} {source}")), Terminal::read);

@@ -4,8 +4,6 @@
 //! cargo bench -p raft-example-sqlite --profile release -- MEMORY_MB DATABASE_MB...
 //! ```
 
-#[path = "../../../../runtime/host/tests/captured/mod.rs"]
-mod captured;
 #[path = "../../tests/cluster/mod.rs"]
 mod cluster;
 mod measure;

@@ -10,7 +10,6 @@ use std::path::Path;
 
 use rusqlite::Connection;
 
-use crate::addresses;
 use crate::terminal::{Terminal, command};
 
 fn create(path: &Path, sql: &str) {
@@ -28,7 +27,7 @@ fn the_readme_takes_a_database_through_a_lost_majority_and_back() {
     let section = include_str!("../../README.md").split("\n## ").find(|it| it.starts_with("Import")).unwrap();
     let mut script: String =
         section.split("```text\n").skip(1).map(|it| it.split("```").next().unwrap()).collect();
-    for (id, addr) in addresses::free(3) {
+    for (id, addr) in cases::addresses::free(3) {
         script = script.replace(&format!("127.0.0.1:750{id}"), &addr);
     }
     let (directory, mut terminals, mut response) =
@@ -143,7 +142,7 @@ fn the_benchmark_runs() {
 
 #[test]
 fn the_files_of_an_imported_database_are_private() {
-    let (directory, addr) = (tempfile::tempdir().unwrap(), &addresses::free(1)[0].1);
+    let (directory, addr) = (tempfile::tempdir().unwrap(), &cases::addresses::free(1)[0].1);
     create(&directory.path().join("shop.db"), "CREATE TABLE cards(number)");
     let run = |arguments: &str| Terminal::open(command(directory.path(), "umask 022", arguments));
     fs::create_dir(directory.path().join("data")).unwrap();

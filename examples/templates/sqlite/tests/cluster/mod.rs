@@ -1,8 +1,5 @@
 //! Runs nodes in processes of their own, for the tests and the benchmarks.
 
-#[path = "../../../../runtime/host/tests/addresses/mod.rs"]
-pub(crate) mod addresses;
-
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -64,14 +61,14 @@ impl Cluster {
     /// Starts nodes 1 to 3, and waits until the cluster can lose one.
     pub(crate) fn start(directory: TempDir, memory_kib: Option<u64>, patience: Duration) -> Cluster {
         let (nodes, clients, responses) = (BTreeMap::new(), Vec::new(), mpsc::channel());
-        let addrs = addresses::free(4).into_iter().collect();
+        let addrs = cases::addresses::free(4).into_iter().collect();
         let mut cluster =
             Cluster { nodes, addrs, directory, memory_kib, patience, clients, sent: 0, responses };
         for id in 1..=3 {
             let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-sqlite"));
             command.args(["bootstrap", &id.to_string()]).arg(cluster.directory(id));
             command.args(cluster.addrs.range(..=3).map(|(id, addr)| format!("{id}={addr}")));
-            assert!(command.stderr(crate::captured::output()).status().unwrap().success());
+            assert!(command.stderr(cases::captured::output()).status().unwrap().success());
             cluster.start_node(id);
         }
         cluster.ask(1, "ready");
@@ -95,7 +92,7 @@ impl Cluster {
             .env("TOKIO_WORKER_THREADS", "2")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(crate::captured::output())
+            .stderr(cases::captured::output())
             .spawn()
             .unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());

@@ -19,7 +19,7 @@ fn the_data_of_each_release_opens() {
         let mut node = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(crate::captured::output())
+            .stderr(cases::captured::output())
             .spawn()
             .unwrap();
         let mut responses = BufReader::new(node.stdout.take().unwrap()).lines().skip(1);

@@ -29,7 +29,7 @@ impl Terminal {
         let mut process = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(crate::captured::output())
+            .stderr(cases::captured::output())
             .spawn()
             .unwrap();
         let (output, (sender, lines)) = (BufReader::new(process.stdout.take().unwrap()), mpsc::channel());

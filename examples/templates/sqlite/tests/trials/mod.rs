@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use rusqlite::Connection;
 use tempfile::TempDir;
 
-use crate::cluster::addresses;
 use crate::terminal::{self, Terminal};
 
 /// A cluster of one node.
@@ -18,7 +17,7 @@ struct Single {
 
 impl Single {
     fn new() -> Single {
-        let member = format!("1={}", addresses::free(1).into_iter().next().unwrap().1);
+        let member = format!("1={}", cases::addresses::free(1).into_iter().next().unwrap().1);
         let directory = tempfile::tempdir().unwrap();
         let mut bootstrap = terminal::command(directory.path(), "", &format!("bootstrap 1 data {member}"));
         assert!(bootstrap.status().unwrap().success());

@@ -7,7 +7,7 @@ use crate::violation::Check;
 
 impl Proof {
     /// Records and checks a node's state after a write or a crash.
-    pub(crate) fn on_durable(&mut self, id: NodeId, stored: Stored) -> Check {
+    pub fn on_durable(&mut self, id: NodeId, stored: Stored) -> Check {
         let Stored { hard, log, .. } = stored;
         let past = self.past_mut(id);
         let before = std::mem::replace(&mut past.stored, stored);
@@ -52,7 +52,7 @@ impl Proof {
     }
 
     /// Checks an entry that a node applies. A durable state machine makes it the stored commit index.
-    pub(crate) fn on_applied(&self, id: NodeId, entry: LogPosition) -> Check {
+    pub fn on_applied(&self, id: NodeId, entry: LogPosition) -> Check {
         let term = self.past(id).stored.hard.term;
         require!(
             "stored",

@@ -7,7 +7,7 @@ use crate::violation::Check;
 
 impl Proof {
     /// Records and checks a node's state after a call of its core.
-    pub(crate) fn on_call(&mut self, id: NodeId, memory: Memory) -> Check {
+    pub fn on_call(&mut self, id: NodeId, memory: Memory) -> Check {
         let Memory { hard, log, role, is_full, .. } = memory;
         let (term, commit, past) = (hard.term, hard.commit, self.past_mut(id));
         let before = past.memory.replace(memory).filter(|before| before.hard.term == term);
@@ -61,7 +61,7 @@ impl Proof {
     }
 
     /// Records and checks an entry that a node hands out to be written.
-    pub(crate) fn on_entry(&mut self, id: NodeId, entry: &Entry) -> Check {
+    pub fn on_entry(&mut self, id: NodeId, entry: &Entry) -> Check {
         let Some(previous) = self.terms.append(entry) else { return Ok(()) };
         let log = entry.position();
         require!(

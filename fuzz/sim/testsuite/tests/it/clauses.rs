@@ -11,9 +11,9 @@ use raft_core::{
     AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, InstallSnapshot, LogPosition,
     ReadIndex, RequestVote, Term, VoteReply,
 };
+use raft_sim::oracle::proof::Memory;
 use raft_sim::violation::Check;
 
-use crate::oracle::proof::Memory;
 use forge::{Forge, at, id, words};
 
 /// A clause, and steps that break it in the cluster of [`Forge::new`] with three voters. Some clauses follow

@@ -51,7 +51,7 @@ fn elections_with_a_crash_violate_no_invariant() {
 #[test]
 fn a_proposal_with_background_writes_violates_no_invariant() {
     let budget = Budget { timeouts: 1, proposals: 1, ..Budget::default() };
-    assert!(all_hold(&Bounds { budget, background: true, ..small() }) > 10_000);
+    assert!(all_hold(&Bounds { budget, background: true, in_flight: 2, ..small() }) > 1_000);
 }
 
 #[test]

@@ -125,7 +125,8 @@ impl Parts for Ledgers {
 }
 
 fn first_failure(fault: Option<Fault>) -> Option<Box<Failure>> {
-    (1..=30).find_map(|seed| run_with(seed, &Options::default(), &Ledgers(fault)).err())
+    let seeds = if fault.is_some() { 30 } else { cases::of(30) };
+    (1..=seeds).find_map(|seed| run_with(seed, &Options::default(), &Ledgers(fault)).err())
 }
 
 #[test]

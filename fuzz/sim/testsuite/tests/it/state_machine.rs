@@ -132,9 +132,9 @@ impl Parts for Registers {
     }
 }
 
-fn first_failure(fault: Option<Fault>) -> Result<Report, Box<Failure>> {
+fn first_failure(fault: Option<Fault>, seeds: u64) -> Result<Report, Box<Failure>> {
     let mut sum = Report::default();
-    for seed in 60_000..60_030 {
+    for seed in 60_000..60_000 + seeds {
         sum.add(&run_with(seed, &Options::default(), &Registers(fault))?);
     }
     Ok(sum)
@@ -142,8 +142,9 @@ fn first_failure(fault: Option<Fault>) -> Result<Report, Box<Failure>> {
 
 #[test]
 fn a_state_machine_without_a_fault_passes() {
-    let sum = first_failure(None).unwrap_or_else(|failure| panic!("{failure}"));
-    assert!(sum.snapshots > 50 && sum.crashes > 300 && sum.changes > 50, "{sum:?}");
+    let sum = first_failure(None, cases::of(30)).unwrap_or_else(|failure| panic!("{failure}"));
+    let [snapshots, crashes, changes] = [50, 300, 50].map(cases::of);
+    assert!(sum.snapshots > snapshots && sum.crashes > crashes && sum.changes > changes, "{sum:?}");
 }
 
 #[test]
@@ -161,7 +162,7 @@ fn a_state_machine_fault_is_reported_with_its_seed() {
         (Fault::RestoresNothing, Invariant::SnapshotContents, "can't restore the snapshot at"),
     ];
     for (fault, invariant, words) in faults {
-        let failure = first_failure(Some(fault)).expect_err(&format!("{fault:?} passes"));
+        let failure = first_failure(Some(fault), 30).expect_err(&format!("{fault:?} passes"));
         assert_eq!(failure.violation.invariant, invariant, "{fault:?}: {failure}");
         let text = failure.to_string();
         let reason = text.lines().next().unwrap();

@@ -1,18 +1,12 @@
 //! Tests of single modules of raft-sim.
 
-#[path = "../../../src/explore/hasher.rs"]
-mod hasher;
-#[path = "../../../src/explore/intern.rs"]
-mod intern;
-
 use fastrand::Rng;
 use raft_core::NodeId;
 use raft_sim::Report;
+use raft_sim::explore::intern::Interner;
 use raft_sim::invariant::Invariant;
 use raft_sim::program::{Event, Hardware};
 use raft_sim::simulation::run_bytes;
-
-use intern::Interner;
 
 #[test]
 fn equal_values_get_the_same_number() {

@@ -9,8 +9,8 @@ use raft_host::{Host, Member, NodeId, Settings, StartError};
 use tempfile::TempDir;
 
 use super::waits::{establish, soon};
+use crate::LIMIT;
 use crate::machines::{InMemory, Kind, Place};
-use crate::{LIMIT, addresses};
 
 pub(super) fn id(number: usize) -> NodeId {
     NodeId::new(number as u64).unwrap()
@@ -52,7 +52,7 @@ impl Site {
     /// Returns a site without data directories.
     pub(super) fn empty(voters: RangeInclusive<usize>) -> Site {
         cases::raise_file_limit();
-        let (dir, addrs) = (tempfile::tempdir().unwrap(), addresses::free(5));
+        let (dir, addrs) = (tempfile::tempdir().unwrap(), cases::addresses::free(5));
         Site { dir, addrs, places: Default::default(), voters, adjust: Box::new(|_| ()) }
     }
 

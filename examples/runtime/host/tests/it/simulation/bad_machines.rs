@@ -96,7 +96,7 @@ fn a_seed_determines_the_whole_run() {
 
 #[test]
 fn the_checks_fail_without_each_remedy() {
-    for (remedy, lasting, len, words) in cases::among([
+    for (remedy, lasting, len, words) in [
         (Remedy::Repair, 5, 500, "can't use its files"),
         (Remedy::Healing, 5, 300, "still has a damaged file"),
         (Remedy::LeaderPolicy, 0, 10, "got a slow disk"),
@@ -107,7 +107,7 @@ fn the_checks_fail_without_each_remedy() {
         (Remedy::Handshake, 18, 10, "an older copy"),
         (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
         (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
-    ]) {
+    ] {
         let fails =
             |data: &String| chain().without(remedy).replay(data).is_err_and(|it| it.reason.contains(words));
         let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
@@ -137,14 +137,14 @@ fn the_checks_fail_if_a_restored_copy_is_not_declared() {
 
 #[test]
 fn the_calls_keep_their_promises() {
-    for (lasting, len, mark) in cases::among([
+    for (lasting, len, mark) in [
         (12, 10, Mark::RetriedRead),
         (13, 10, Mark::RefusedForwarded),
         (14, 10, Mark::RefusedRollback),
         (15, 10, Mark::FailedApply),
         (15, 600, Mark::ForgottenClient),
         (15, 600, Mark::ReusedId),
-    ]) {
+    ] {
         let reports = (0..100).map(|seed| chain().replay(&input(lasting, seed, len)).unwrap());
         assert_eq!(reports.filter(|report| report.count(mark) > 0).take(4).count(), 4, "{mark:?}");
     }

@@ -8,9 +8,8 @@ use raft_core::{
     NodeId, Payload, ReadIndex, ReadIndexReply, RequestVote, RoleKind, Term, VoteReply,
 };
 use raft_sim::members::Members;
+use raft_sim::oracle::proof::{Memory, Proof, Stored};
 use raft_sim::violation::Check;
-
-use crate::oracle::proof::{Memory, Proof, Stored};
 
 pub fn id(node: usize) -> NodeId {
     NodeId::new(node as u64).unwrap()

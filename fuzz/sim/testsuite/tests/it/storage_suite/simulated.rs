@@ -34,8 +34,10 @@ fn first_failure(fault: Option<Fault>, seeds: Range<u64>) -> Result<Report, Box<
 
 #[test]
 fn a_storage_without_a_fault_passes() {
-    let sum = first_failure(None, 70_100..70_130).unwrap_or_else(|failure| panic!("{failure}"));
-    assert!(sum.snapshots > 50 && sum.crashes > 300 && sum.changes > 50, "{sum:?}");
+    let sum =
+        first_failure(None, 70_100..70_100 + cases::of(30)).unwrap_or_else(|failure| panic!("{failure}"));
+    let [snapshots, crashes, changes] = [50, 300, 50].map(cases::of);
+    assert!(sum.snapshots > snapshots && sum.crashes > crashes && sum.changes > changes, "{sum:?}");
 }
 
 #[test]
@@ -69,7 +71,12 @@ fn a_storage_fault_is_reported_with_its_seed() {
     for (fault, invariant, words) in faults {
         // Some faults need a crash at a certain moment, so few seeds show them. The range begins near such
         // seeds.
-        let failure = first_failure(Some(fault), 70_361..71_000).err();
+        let first = match fault {
+            KeepsTheOldTail | ReordersWrites => 70_373,
+            TearsWrites => 70_401,
+            _ => 70_361,
+        };
+        let failure = first_failure(Some(fault), first..71_000).err();
         let failure = failure.unwrap_or_else(|| panic!("{fault:?} passes"));
         assert_eq!(failure.violation.invariant, invariant, "{fault:?}: {failure}");
         assert!(failure.violation.what.contains(words), "{fault:?}: {failure}");

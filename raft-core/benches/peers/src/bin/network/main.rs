@@ -1,9 +1,9 @@
 //! Prints the results of this core and of the `raft` crate on the simulated network. With the argument
 //! `trial`, runs the `raft` crate in a random world, for `raft-core/benches/worlds`.
 
-#[path = "../../../../simulated/mod.rs"]
-mod simulated;
 mod theirs;
+
+use workloads::simulated;
 
 fn main() -> std::process::ExitCode {
     if let Some(code) = simulated::worlds::command::run::<theirs::Theirs>() {

@@ -9,8 +9,8 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 
-use crate::simulated::model::Model;
-use crate::simulated::replica::{Packet, Replica, Work, Write};
+use workloads::simulated::model::Model;
+use workloads::simulated::replica::{Packet, Replica, Work, Write};
 
 /// `MemStorage` copies a whole range before it applies the size limit, which makes a backlog slow to
 /// simulate. This returns the same entries, and counts the reads.

@@ -1,0 +1,4 @@
+//! A replicated counter on a `Node`: its state machine and its transport. `main.rs` has the loop.
+
+pub mod counter;
+pub mod transport;
