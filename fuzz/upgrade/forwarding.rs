@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
-use today::WriteFailure;
 
 /// A node's hard state and entries, encoded.
 #[derive(Clone, Default)]
@@ -52,13 +51,14 @@ fn encoded<T>(value: &T, encode: fn(&T, &mut BytesMut)) -> Bytes {
     bytes.freeze()
 }
 
-/// Defines a node on one version of the core. `$applied` returns the index of a write that is done without a
-/// result.
+/// Defines a node on one version of the core.
 macro_rules! version {
-    ($module:ident, $core:ident, $applied:expr) => {
+    ($module:ident, $core:ident) => {
         mod $module {
             use $core::proto::wire;
-            use $core::{Config, Index, MemoryStorage, NodeId, Pending, RawNode, RoleKind, Storage};
+            use $core::{
+                Config, Index, MemoryStorage, NodeId, Pending, RawNode, RoleKind, Storage, WriteFailure,
+            };
 
             use super::*;
 
@@ -117,8 +117,12 @@ macro_rules! version {
                         node.advance(ready).unwrap();
                     }
                     while let Some((write, failure)) = pending.next_failed_write() {
-                        let otherwise = if failure.can_retry() { Answer::NotDone } else { Answer::Unknown };
-                        record.answer(write, $applied(failure).map_or(otherwise, Answer::Done));
+                        let answer = match failure {
+                            WriteFailure::Applied { index } => Answer::Done(index.get()),
+                            _ if failure.can_retry() => Answer::NotDone,
+                            _ => Answer::Unknown,
+                        };
+                        record.answer(write, answer);
                     }
                 }
 
@@ -134,18 +138,14 @@ macro_rules! version {
     };
 }
 
-version!(new, today, applied_at);
-version!(old, released, |_| None::<u64>);
-
-fn applied_at(failure: WriteFailure) -> Option<u64> {
-    if let WriteFailure::Applied { index } = failure { Some(index.get()) } else { None }
-}
+version!(new, today);
+version!(old, released);
 
 fn is_ticket(message: &Bytes) -> bool {
     matches!(today::proto::wire::decode_message(message.clone()).unwrap().body, today::Body::Ticket(_))
 }
 
-/// A write that a node of today's version has accepted or forwarded.
+/// A write that a node has accepted or forwarded.
 struct Write {
     node: usize,
     is_forwarded: bool,
@@ -189,9 +189,7 @@ impl Cluster {
         match self.rng.u32(..1_000) {
             0..400 => {
                 let is_forwarded = self.nodes[at].0.write(now);
-                if !self.nodes[at].1 {
-                    self.writes.insert(now, Write { node: at, is_forwarded, has_crashed: false });
-                }
+                self.writes.insert(now, Write { node: at, is_forwarded, has_crashed: false });
             }
             400..408 => {
                 self.nodes[at] = self.start(at, size, self.nodes[at].0.disk());
@@ -244,8 +242,7 @@ impl Cluster {
         for (number, write) in &self.writes {
             let (places, answer) =
                 (places.remove(number).unwrap_or_default(), self.record.answers.get(number));
-            // Only a plain proposal can arrive twice, and its outcome is unknown.
-            let is_once = places.len() <= 1 || self.share > 0;
+            let is_once = places.len() <= 1;
             let (name, is_true) = match answer {
                 Some(Answer::Done(index)) => ("done", places == [*index]),
                 Some(Answer::NotDone) => ("certainly not done", places.is_empty()),

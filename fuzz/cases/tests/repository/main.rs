@@ -7,6 +7,8 @@
     clippy::unwrap_used
 )]
 
+#[cfg(target_os = "linux")]
+mod ci;
 mod links;
 mod readme;
 mod references;
