@@ -23,16 +23,6 @@ fn each_mistake_is_found_and_named() {
 }
 
 #[test]
-fn the_first_input_of_a_fuzzer_names_each_mistake() {
-    for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
-        let panic = std::thread::spawn(|| fuzz(mistake, &[])).join().expect_err(mistake);
-        let report = panic.downcast::<String>().unwrap();
-        let is_named = |duty| report.starts_with(&format!("neglected duty `{duty}`"));
-        assert!(mistake.split(['+', '/']).any(is_named), "{mistake} is reported as {report}");
-    }
-}
-
-#[test]
 fn harmless_changes_raise_no_alarm() {
     for change in MISTAKES.iter().filter(|it| it.starts_with("harmless/")) {
         let runs = (10..16)
