@@ -15,6 +15,16 @@ pub struct SnapshotMetadata {
     pub term: Term,
 }
 
+impl SnapshotMetadata {
+    /// Describes a durable state machine by the index of the last entry that it has applied, and by the
+    /// members after that entry. The term is zero, because the node reads it from its log.
+    ///
+    /// Use it to start a node or for a checkpoint. A snapshot for a peer needs the real term.
+    pub fn of_state(index: Index, conf_state: ConfState) -> SnapshotMetadata {
+        SnapshotMetadata { conf_state, index, term: Term::ZERO }
+    }
+}
+
 /// A snapshot of the state machine at a position in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Snapshot {

@@ -67,7 +67,7 @@ fn stand_in(id: NodeId, snapshot: &Snapshot) -> Result<RawNode<MemoryStorage>, B
     let (mut storage, LogPosition { term, index }) = (MemoryStorage::joining(), snapshot.position());
     storage.apply_snapshot(snapshot.clone())?;
     storage.set_hard_state(HardState { term, commit: index, ..HardState::default() });
-    Ok(RawNode::builder(Config { applied: index, ..Config::new(id, 0) }).start(storage)?)
+    Ok(RawNode::builder(Config::new(id, 0)).applied(snapshot.metadata.clone()).start(storage)?)
 }
 
 fn work<L: EventLoop>(

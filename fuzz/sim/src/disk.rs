@@ -457,11 +457,6 @@ impl<S: Store> Disk<S> {
         queue.find_map(|ready| ready.snapshot.as_ref()).map(|snapshot| snapshot.metadata.index)
     }
 
-    /// Sets the configuration that a restart begins with.
-    pub fn set_conf_state(&self, conf_state: ConfState) {
-        self.0.borrow_mut().stored.set_conf_state(conf_state);
-    }
-
     /// Sets the number of reads that will fail, and returns the previous one.
     pub(crate) fn set_failing(&self, count: u32) -> u32 {
         std::mem::replace(&mut self.0.borrow_mut().failing, count)
@@ -512,10 +507,7 @@ impl<S: Store> Disk<S> {
 impl<S: Store> Storage for Disk<S> {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         let state = self.0.borrow();
-        let mut initial = state.store.reads(&state.stored).initial_state()?;
-        // The state machine's configuration, which may be newer than the snapshot's.
-        initial.conf_state = state.stored.initial_state()?.conf_state;
-        Ok(initial)
+        state.store.reads(&state.stored).initial_state()
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {

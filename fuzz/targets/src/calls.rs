@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 
 use raft_core::{
-    Config, Index, MemoryStorage, NodeId, Payload, RawNode, ReadMode, Ready, SnapshotStatus, Storage,
+    Config, Index, MemoryStorage, NodeBuilder, NodeId, Payload, RawNode, ReadMode, Ready, SnapshotMetadata,
+    SnapshotStatus, Storage,
 };
 
 use super::any::{self, Near};
@@ -28,8 +29,7 @@ pub(super) type Call<S> = Box<dyn FnOnce(&mut Watched<S>)>;
 pub fn any_calls(data: &[u8]) {
     let mut dice = Dice::new(data);
     let disk = any_disk(&mut dice);
-    let config = any_config(&mut dice);
-    let mut builder = RawNode::builder(config);
+    let mut builder = any_builder(&mut dice, &disk);
     // The length decides, so that the bytes of the corpus keep their meaning when a setting is added.
     let [a, b, c, d, e] = [3, 5, 7, 11, 2].map(|n| data.len().is_multiple_of(n));
     builder = builder.vouch_for_storage(a).vouch_for_peers(b).sync_changes(!d).ignore_gray_failures(b);
@@ -67,18 +67,20 @@ pub(super) fn any_disk(dice: &mut Dice) -> MemoryStorage {
     disk
 }
 
-/// Returns arbitrary settings, valid or not.
-pub(super) fn any_config(dice: &mut Dice) -> Config {
+/// Returns a builder with arbitrary settings, valid or not. Its state has the members of the disk.
+pub(super) fn any_builder<S: Storage>(dice: &mut Dice, disk: &MemoryStorage) -> NodeBuilder<S> {
     let mut config = Config::new(any::node(dice), 0);
+    let mut applied = SnapshotMetadata::default();
     if dice.one_in(4) {
-        config.applied = any::index(dice, Near { term: 1, last: 3, commit: 1, ..Near::default() });
+        let index = any::index(dice, Near { term: 1, last: 3, commit: 1, ..Near::default() });
+        applied = SnapshotMetadata::of_state(index, disk.initial_state().unwrap_or_default().conf_state);
     }
     config.election_ticks = dice.pick(&[3, 10, 2, 0]);
     config.async_writes = dice.one_in(2);
     for _ in 0..dice.below(8) {
         change_config(dice)(&mut config);
     }
-    config
+    RawNode::builder(config).applied(applied)
 }
 
 /// Returns a change of one setting.
@@ -303,6 +305,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
                 node.inspect().awaits_acknowledgement(),
                 node.inspect().hard_state(),
                 node.inspect().conf_state(),
+                node.inspect().applied(),
                 node.inspect().progress(),
             ),
             (

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use raft_core::{
-    Entries, Entry, Inconsistency, Index, InitialState, MemoryStorage, NodeId, RawNode, Snapshot, Storage,
+    Entries, Entry, Inconsistency, Index, InitialState, MemoryStorage, NodeId, Snapshot, Storage,
     StorageError, Term,
 };
 
 use super::any::{self, Near};
-use super::calls::{Disk, any_call, any_config, any_disk};
+use super::calls::{Disk, any_builder, any_call, any_disk};
 use super::dice::Dice;
 use super::watched::Watched;
 
@@ -20,8 +20,8 @@ use super::watched::Watched;
 pub fn lying_storage(data: &[u8]) {
     let dice = Rc::new(RefCell::new(Dice::new(data)));
     let disk = any_disk(&mut dice.borrow_mut());
-    let config = any_config(&mut dice.borrow_mut());
-    let builder = RawNode::builder(config).commit_on_followers(data.len().is_multiple_of(2));
+    let builder =
+        any_builder(&mut dice.borrow_mut(), &disk).commit_on_followers(data.len().is_multiple_of(2));
     let Ok(raw) = raft_core::repeatable(|| builder.start(LyingStorage { disk, dice: Rc::clone(&dice) }))
     else {
         return;
@@ -85,6 +85,7 @@ impl Storage for LyingStorage<'_> {
         self.answer(MemoryStorage::initial_state, |dice, near| InitialState {
             hard_state: any::hard_state(dice, near),
             conf_state: any::conf_state(dice),
+            state_index: Index::ZERO,
         })
     }
 

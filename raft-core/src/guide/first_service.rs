@@ -1,4 +1,4 @@
-//! [`Config::applied`]: crate::Config::applied
+//! [`applied`]: crate::NodeBuilder::applied
 //! [`Entry::data`]: crate::Entry::data
 //! [`Pending`]: crate::Pending
 //! [`ProposeError::NotLeader`]: crate::ProposeError::NotLeader

@@ -56,7 +56,7 @@
 //! [`step`]: crate::RawNode::step
 //! [`tick`]: crate::RawNode::tick
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
-//! [`verify_storage`]: crate::NodeBuilder::verify_storage
+//! [`applied`]: crate::NodeBuilder::applied
 //! [`vouch_for_peers`]: crate::Interop::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [lost disks]: super::membership#a-lost-disk

@@ -103,26 +103,6 @@ impl<S: Storage> RaftLog<S> {
         }
         Ok(!self.read(first..first.next(), PAGE_BYTES)?.iter().any(|entry| entry.payload.is_conf_change()))
     }
-
-    /// Returns the last membership change among the `count` entries up to `last`, as far as the log still has
-    /// them.
-    pub(crate) fn last_change(
-        &self,
-        last: Index,
-        count: u64,
-    ) -> Result<Option<(Index, ConfChangeV2)>, StorageError> {
-        let end = last.next();
-        let (mut next, mut found) = (self.first_index()?.max(end.minus(count)), None);
-        while next < end {
-            let page = self.read(next..end, PAGE_BYTES)?;
-            next = after(&page)?;
-            let change = |entry: &Entry| Some((entry.index, entry.payload.as_conf_change()?));
-            if page.has_conf_change() {
-                found = page.iter().rev().find_map(change);
-            }
-        }
-        Ok(found)
-    }
 }
 
 /// Returns the index after a page that was read.

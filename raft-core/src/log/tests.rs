@@ -66,8 +66,8 @@ fn stored(before: LogPosition, terms: &[u64]) -> MemoryStorage {
 /// Opens the log in this storage, in a higher term than all its entries.
 fn open<S: Storage>(storage: S, config: &Config, commit: u64) -> RaftLog<S> {
     let hard_state = HardState { term: Term::new(1000), vote: None, commit: at(commit), catching_up: false };
-    let applied = storage.first_index().unwrap().prev().max(config.applied);
-    RaftLog::new(storage, &Config { applied, ..config.clone() }, &hard_state).unwrap()
+    let applied = storage.first_index().unwrap().prev();
+    RaftLog::new(storage, config, &crate::InitialState { hard_state, ..Default::default() }, applied).unwrap()
 }
 
 fn config() -> Config {

@@ -22,7 +22,6 @@ impl<S: Storage> Raft<S> {
                 config.heartbeat_ticks,
                 config.async_writes,
                 config.lease_reads,
-                config.applied,
                 config.seed,
             )
         };

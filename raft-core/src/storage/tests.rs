@@ -298,8 +298,8 @@ proptest! {
 #[test]
 fn pointers_to_a_storage_are_storages() {
     fn starts(storage: impl Storage) {
-        let config = Config { applied: at(3), ..Config::new(id(1), 0) };
-        let node = RawNode::builder(config).start(storage).unwrap();
+        let node =
+            RawNode::builder(Config::new(id(1), 0)).applied(snapshot(3, 3).metadata).start(storage).unwrap();
         assert_eq!((node.inspect().last_index(), node.term()), (at(6), Term::new(6)));
         let storage = node.storage();
         assert_eq!(storage.first_index().unwrap(), at(1));

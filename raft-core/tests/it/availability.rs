@@ -45,7 +45,7 @@ fn a_restarted_node_takes_no_newest_voter_from_its_applied_entries() {
     cluster.crash(3);
     for n in [1, 2] {
         let applied = cluster.node(n).applied_index();
-        cluster.start(n, |config| config.applied = applied);
+        cluster.start_at(n, applied);
     }
     cluster.rounds(100);
     assert_eq!(cluster.leader(), None);

@@ -22,7 +22,7 @@ struct Backlog {
 impl Storage for Backlog {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         let hard_state = hard_state(2, None, self.length);
-        Ok(InitialState { hard_state, conf_state: conf_state(&[1, 2, 3, 4], &[]) })
+        Ok(InitialState { hard_state, conf_state: conf_state(&[1, 2, 3, 4], &[]), state_index: Index::ZERO })
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {

@@ -13,8 +13,7 @@ fn commit_and_cancel(cluster: &mut Cluster, steps: &[(ConfChangeKind, u64)]) {
 
 fn restart_with_state(cluster: &mut Cluster, n: u64) {
     let applied = cluster.node(n).applied_index();
-    cluster.slot_mut(n).verifies = false;
-    cluster.start(n, |config| config.applied = applied);
+    cluster.start_at(n, applied);
 }
 
 #[test]

@@ -444,12 +444,10 @@ fn replies_are_enough_for_a_leader_that_imitates_another_library() {
 fn a_candidate_whose_roll_calls_fail_gives_its_voters_a_turn() {
     let mut cluster = elected(3, |config| config.election_ticks = if config.id == id(1) { 10 } else { 21 });
     // Its caller no longer vouches for it, so it needs a roll call.
-    *cluster.node_mut(1) = raft_core::RawNode::builder(Config {
-        applied: cluster.node(1).applied_index(),
-        ..Config::new(id(1), 7)
-    })
-    .start(cluster.disk(1).clone())
-    .unwrap();
+    *cluster.node_mut(1) = raft_core::RawNode::builder(Config::new(id(1), 7))
+        .applied(state_on(cluster.disk(1), cluster.node(1).applied_index()))
+        .start(cluster.disk(1).clone())
+        .unwrap();
     [2, 3].into_iter().for_each(|n| cluster.restart(n));
     cluster.lose_if(|message| message.to == id(1) && matches!(message.body, Body::HeartbeatReply(_)));
     let leader = cluster.elect_among_others(1);

@@ -248,3 +248,9 @@ pub fn for_all<S: Strategy>(
         panic!("RAFT_SEED={number}: {error}");
     }
 }
+
+/// Returns a state at this index, for a test whose members are still those on the disk.
+pub fn state_on(disk: &impl raft_core::Storage, index: raft_core::Index) -> raft_core::SnapshotMetadata {
+    let conf_state = disk.initial_state().unwrap().conf_state;
+    raft_core::SnapshotMetadata::of_state(index, conf_state)
+}

@@ -115,8 +115,8 @@ fn a_full_log_refuses_proposals() {
     });
     let mut config = raft_core::Config::new(id(1), 0);
     figure_2(&mut config);
-    config.applied = before_last.index;
-    let mut node = raft_core::RawNode::builder(config).start(disk).unwrap();
+    let mut node =
+        raft_core::RawNode::builder(config).applied(state_on(&disk, before_last.index)).start(disk).unwrap();
     node.campaign().unwrap();
     finish_all(&mut node);
     let last = Index::LIMIT;

@@ -353,9 +353,9 @@ fn after_a_restart_no_snapshot_older_than_the_applied_index_is_sent() {
     let mut disk = disk_with(&[1], &[1; 5], 5);
     disk.set_snapshot(snapshot(at(1, 3), conf_state(&[1], &[])));
     disk.compact(index(3)).unwrap();
-    disk.set_conf_state(conf_state(&[1], &[2]));
+    disk.set_initial_members(conf_state(&[1], &[2]));
     let mut node =
-        RawNode::builder(Config { applied: index(5), ..Config::new(id(1), 0) }).start(disk).unwrap();
+        RawNode::builder(Config::new(id(1), 0)).applied(state_on(&disk, index(5))).start(disk).unwrap();
     let (mut messages, mut needed) = (Vec::new(), None);
     node.campaign().unwrap();
     for answer in [None, Some(rejected(5, at(0, 0)))] {

@@ -89,9 +89,8 @@ fn leader(configure: impl Fn(&mut Config)) -> RawNode<TestStorage> {
     let storage = TestStorage { log: Rc::new(RefCell::new(disk)), ..TestStorage::default() };
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
-    config.applied = index(10);
     configure(&mut config);
-    let mut node = RawNode::builder(config).start(storage).unwrap();
+    let mut node = RawNode::builder(config).applied(state_on(&storage, index(10))).start(storage).unwrap();
     node.vouch_for_storage();
     node.campaign().unwrap();
     drive_and_apply(&mut node);

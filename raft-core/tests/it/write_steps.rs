@@ -10,8 +10,8 @@ use crate::helpers::*;
 use crate::node::{finish, finish_all};
 
 fn start(disk: MemoryStorage) -> RawNode<MemoryStorage> {
-    let config = Config { applied: disk.first_index().unwrap().prev(), ..Config::new(id(1), 7) };
-    RawNode::builder(config).start(disk).unwrap()
+    let state = state_on(&disk, disk.first_index().unwrap().prev());
+    RawNode::builder(Config::new(id(1), 7)).applied(state).start(disk).unwrap()
 }
 
 fn follower(terms: &[u64], commit: u64) -> RawNode<MemoryStorage> {

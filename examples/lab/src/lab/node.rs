@@ -94,13 +94,14 @@ impl Node {
     pub(super) fn start(&mut self) -> Result<(), String> {
         let disk = self.disk.clone();
         self.machine = Machine::default();
-        if let Ok(snapshot) = disk.snapshot(Index::ZERO, self.id) {
-            self.machine = Machine::restore(&snapshot);
+        let snapshot = disk.snapshot(Index::ZERO, self.id);
+        if let Ok(snapshot) = &snapshot {
+            self.machine = Machine::restore(snapshot);
         }
         self.incarnation = self.incarnation.saturating_add(1);
         let seed = self.config.seed.wrapping_mul(1_000).wrapping_add(self.incarnation);
-        let config = Config { seed, applied: self.machine.applied.index, ..self.config.clone() };
-        let builder = RawNode::builder(config).vouch_for_storage(self.intact);
+        let builder = RawNode::builder(Config { seed, ..self.config.clone() }).vouch_for_storage(self.intact);
+        let builder = builder.applied(snapshot.unwrap_or_default().metadata);
         let raw = raft_core::repeatable(|| builder.start(disk)).map_err(|error| error.to_string())?;
         (self.raw, self.paused, self.wiped) = (Some(raw), false, false);
         Ok(())
@@ -134,8 +135,8 @@ impl Node {
 
     /// Lets the core read the disk, to show what is left after a crash.
     fn look_at_disk(&mut self) {
-        let applied = self.disk.first_index().unwrap_or_default().prev();
-        let left = RawNode::builder(Config { applied, ..self.config.clone() }).start(self.disk.clone());
+        let applied = self.disk.snapshot(Index::ZERO, self.id).unwrap_or_default().metadata;
+        let left = RawNode::builder(self.config.clone()).applied(applied).start(self.disk.clone());
         self.left = left.map_or_else(|_| Status::default(), |raw| Status::of(&raw));
     }
 
@@ -204,7 +205,7 @@ impl Node {
         settings.core.validate().map_err(|error| error.to_string())?;
         self.config = settings.core;
         let core = self.config.clone();
-        let keep = |now: &Config| Config { seed: now.seed, applied: now.applied, ..core };
+        let keep = |now: &Config| Config { seed: now.seed, ..core };
         let result = self.call(effects, |raw| raw.reconfigure(|config| *config = keep(config)));
         result.unwrap_or(Ok(())).map_err(|error| error.to_string())
     }
@@ -312,8 +313,12 @@ impl Node {
         let applied = self.machine.applied;
         // An entry can be applied before it is on this disk.
         let durable = raw.storage().term(applied.index).is_ok_and(|term| term == applied.term);
-        if every > 0 && applied.index.next().since(first) >= every && durable {
-            let snapshot = self.machine.snapshot(raw.inspect().conf_state());
+        if every > 0
+            && applied.index.next().since(first) >= every
+            && durable
+            && let Some(metadata) = raw.inspect().applied()
+        {
+            let snapshot = self.machine.snapshot(metadata.conf_state);
             raw.storage_mut().set_snapshot(snapshot);
             // The entry is stored, so it can be removed.
             let _ = raw.storage_mut().compact(applied.index);

@@ -10,14 +10,12 @@ use raft_core::{InitialState, RawNode, Ready, Storage, StorageError};
 use raft_proto::{ConfState, Entries, Index, Message, NodeId, Snapshot, SnapshotMetadata, Term};
 
 use super::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotState, SnapshotWriter};
-use super::{Disk, DiskError, Identity, Options, ReadError, WriteBatch, WriteRefusal};
+use super::{Disk, DiskError, Identity, Options, WriteBatch, WriteRefusal};
 use crate::group::GroupId;
 use crate::stream::{Outgoing, SnapshotInbox};
 
 /// The most entries that a compaction keeps for a follower that lags.
 const MAX_LAG: u64 = 1_000_000;
-/// The number of bytes of entries that a search of the log reads at once.
-const PAGE_BYTES: u64 = 1 << 20;
 
 /// A durable [`Storage`] for a bare [`RawNode`]: a write-ahead log and snapshots in one directory.
 ///
@@ -41,8 +39,8 @@ const PAGE_BYTES: u64 = 1 << 20;
 ///
 /// let storage = DiskStorage::open(&dir, &identity, Options::default())?;
 /// let state = storage.read_snapshot()?.map(|snapshot| snapshot.data).unwrap_or_default();
-/// let config = Config { applied: storage.snapshot_index(), ..Config::new(id, seed) };
-/// let mut node = RawNode::builder(config).start(storage)?;
+/// let builder = RawNode::builder(Config::new(id, seed)).applied(storage.snapshot_metadata());
+/// let mut node = builder.start(storage)?;
 /// node.campaign()?;
 /// while node.has_ready() {
 ///     let ready = node.ready();
@@ -164,7 +162,14 @@ impl DiskStorage {
         SnapshotInbox(self.disk.snapshots.clone())
     }
 
-    /// Returns the index of the latest snapshot, or zero. Start the node with it as `Config::applied`.
+    /// Returns the position and the members of the latest snapshot, or the default value. If you restore your
+    /// state from that snapshot, pass this to [`NodeBuilder::applied`](raft_core::NodeBuilder::applied). A
+    /// durable state passes its own.
+    pub fn snapshot_metadata(&self) -> SnapshotMetadata {
+        self.disk.reader.latest_snapshot().map(|it| it.metadata).unwrap_or_default()
+    }
+
+    /// Returns the index of the latest snapshot, or zero.
     pub fn snapshot_index(&self) -> Index {
         self.disk.reader.snapshot_index()
     }
@@ -234,7 +239,7 @@ impl DiskStorage {
     /// [`finish_snapshot`](DiskStorage::finish_snapshot). If you drop the writer instead, its file is removed.
     ///
     /// Returns `None` if no entry is applied yet, while the node awaits or installs a leader's snapshot, and
-    /// while a delivered membership change isn't acknowledged. Try again after a later `Ready`.
+    /// while an applied membership change isn't acknowledged. Try again after a later `Ready`.
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the disk fails or is full.
@@ -242,19 +247,16 @@ impl DiskStorage {
     /// Returns [`DiskError::CompactBeforeAdvance`], and changes nothing, while a `Ready` with committed
     /// entries [awaits its acknowledgement](raft_core::Inspect::awaits_acknowledgement).
     pub fn begin_snapshot(node: &RawNode<DiskStorage>) -> Result<Option<SnapshotWriter>, DiskError> {
-        let (index, inspect, storage) = (node.applied_index(), node.inspect(), node.storage());
-        let delivered = inspect.delivered_index();
+        let inspect = node.inspect();
         if inspect.awaits_acknowledgement() {
-            return Err(DiskError::CompactBeforeAdvance { applied: index, delivered });
+            let (applied, delivered) = (node.applied_index(), inspect.delivered_index());
+            return Err(DiskError::CompactBeforeAdvance { applied, delivered });
         }
-        let Some(term) = inspect.term_at(index).filter(|_| !index.is_zero()) else { return Ok(None) };
-        // `apply_conf_change` precedes the acknowledgement, so the node's members may be those of a later
-        // index.
-        if awaits_snapshot(node) || storage.may_change_members(index.next()..delivered.next())? {
+        let Some(metadata) = inspect.applied().filter(|it| !it.index.is_zero() && !awaits_snapshot(node))
+        else {
             return Ok(None);
-        }
-        let metadata = SnapshotMetadata { conf_state: inspect.conf_state(), index, term };
-        let snapshots = &storage.disk.snapshots;
+        };
+        let snapshots = &node.storage().disk.snapshots;
         snapshots.create(metadata, Bytes::new()).map(Some).map_err(|error| snapshots.unwritten(error))
     }
 
@@ -286,20 +288,6 @@ impl DiskStorage {
         }
         disk.writer.record_snapshot(GroupId::FIRST, snapshot, Some(keep_after))?;
         Ok(disk.reader.latest_snapshot().as_ref() == Some(snapshot))
-    }
-
-    /// Returns whether these entries include a membership change, or aren't all stored.
-    fn may_change_members(&self, mut range: Range<Index>) -> Result<bool, DiskError> {
-        while !range.is_empty() {
-            let mut page = Vec::new();
-            match self.disk.reader.entries(range.clone(), PAGE_BYTES, &mut page) {
-                Ok(()) if page.iter().all(|entry| entry.payload.as_conf_change().is_none()) => {}
-                Err(ReadError::Disk(error)) => return Err(error),
-                Ok(()) | Err(_) => return Ok(true),
-            }
-            range.start = page.last().map_or(range.end, |last| last.index.next());
-        }
-        Ok(false)
     }
 
     /// Returns a leader's snapshot with the descriptor of its file. Writes the file unless it was streamed.
@@ -349,14 +337,6 @@ fn simulated_identity(io: &raft_kit::Io) -> Identity {
 impl Storage for DiskStorage {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         Storage::initial_state(&self.disk.reader)
-    }
-
-    fn snapshot_metadata(
-        &self,
-        at_least: Index,
-        id: NodeId,
-    ) -> Result<Option<SnapshotMetadata>, StorageError> {
-        self.disk.reader.snapshot_metadata(at_least, id)
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {

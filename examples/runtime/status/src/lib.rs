@@ -249,7 +249,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u64> {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Config, MemoryStorage};
+    use raft_core::{Config, MemoryStorage, SnapshotMetadata};
     use raft_proto::{AppendEntries, Body, Entry, HardState, LogPosition, Message, Payload, Term};
 
     use super::*;
@@ -267,8 +267,8 @@ mod tests {
         let commit = Index::new(compacted);
         storage.compact(commit).unwrap();
         storage.set_hard_state(HardState { term: Term::new(99), commit, ..HardState::default() });
-        let mut node =
-            RawNode::builder(Config { applied: commit, ..Config::new(id(1), 1) }).start(storage).unwrap();
+        let applied = SnapshotMetadata::of_state(commit, storage.initial_state().unwrap().conf_state);
+        let mut node = RawNode::builder(Config::new(id(1), 1)).applied(applied).start(storage).unwrap();
         let prev = Index::new(late.0);
         let prev = LogPosition::new(node.inspect().term_at(prev).unwrap(), prev);
         let entries: Vec<_> =

@@ -45,7 +45,7 @@ impl<F: Files> LogFile<F> {
     pub fn initialize(&mut self, members: ConfState, storage: &mut MemoryStorage) -> io::Result<()> {
         let mut body = vec![0];
         put(&mut body, MEMBERS, LogPosition::ZERO, &encode(&members, wire::encode_conf_state))?;
-        storage.set_conf_state(members);
+        storage.set_initial_members(members);
         self.frames.append(&body)
     }
 
@@ -111,7 +111,7 @@ fn load(mut body: &[u8], storage: &mut MemoryStorage) -> Option<()> {
             COMMAND => append(Entry::normal(term, index, data))?,
             OTHER_ENTRY => append(wire::decode_entry(data).ok()?)?,
             SNAPSHOT => storage.apply_snapshot(wire::decode_snapshot(data).ok()?).ok()?,
-            MEMBERS => storage.set_conf_state(wire::decode_conf_state(data).ok()?),
+            MEMBERS => storage.set_initial_members(wire::decode_conf_state(data).ok()?),
             _ => return None,
         }
     }

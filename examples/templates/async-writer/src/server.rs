@@ -3,8 +3,8 @@
 use std::error::Error;
 
 use raft_core::{
-    AckError, Bytes, Committed, Config, Entry, Index, LogPosition, MemoryStorage, Message, Pending, RawNode,
-    Ready, Snapshot, StartError, StepError, Storage, WriteFailure,
+    AckError, Bytes, Committed, Config, Entry, Index, MemoryStorage, Message, Pending, RawNode, Ready,
+    Snapshot, StartError, StepError, Storage, WriteFailure,
 };
 
 /// The things that the loop leaves to its caller. `C` identifies the request of a client.
@@ -26,21 +26,16 @@ pub struct Server<C> {
     pub node: RawNode<MemoryStorage>,
     /// The replicated state: a list of commands, each one line of text.
     pub applied: Vec<Bytes>,
-    /// The position of the last applied entry.
-    position: LogPosition,
     pending: Pending<C>,
 }
 
 impl<C> Server<C> {
     /// Starts from the contents of the node's file.
     pub fn start(config: Config, storage: MemoryStorage) -> Result<Server<C>, StartError> {
-        let (applied, position) =
-            storage.snapshot(Index::ZERO, config.id).as_ref().map(restore).unwrap_or_default();
-        let config = Config { applied: position.index, ..config };
+        let snapshot = storage.snapshot(Index::ZERO, config.id).unwrap_or_default();
         Ok(Server {
-            node: RawNode::builder(config).start(storage)?,
-            applied,
-            position,
+            applied: restore(&snapshot),
+            node: RawNode::builder(config).applied(snapshot.metadata).start(storage)?,
             pending: Pending::new(),
         })
     }
@@ -85,13 +80,15 @@ impl<C> Server<C> {
             for committed in ready.committed() {
                 match committed {
                     Committed::Entry(entry) => self.apply(entry, output)?,
-                    Committed::Snapshot(snapshot) => (self.applied, self.position) = restore(snapshot),
+                    Committed::Snapshot(snapshot) => self.applied = restore(snapshot),
                 }
             }
-            if ready.snapshot_needed.is_some() {
+            if ready.snapshot_needed.is_some()
+                && let Some(metadata) = self.node.inspect().applied()
+            {
                 // It is only for a peer. The log stays complete, so the snapshot needn't be durable.
-                let (members, lines) = (self.node.inspect().conf_state(), self.applied.join(&b'\n'));
-                self.node.storage_mut().set_snapshot(Snapshot::new(self.position, members, lines));
+                let data = self.applied.join(&b'\n').into();
+                self.node.storage_mut().set_snapshot(Snapshot { metadata, data });
             }
         }
         while let Some((client, failure)) = self.pending.next_failed_write() {
@@ -106,14 +103,15 @@ impl<C> Server<C> {
             // All nodes ignore an invalid change.
             let _ = self.node.apply_conf_change(&change);
         }
-        self.position = entry.position();
-        output.results.extend(self.pending.on_entry(self.position).map(|client| (client, Ok(entry.index))));
+        output
+            .results
+            .extend(self.pending.on_entry(entry.position()).map(|client| (client, Ok(entry.index))));
         self.node.on_applied(entry.index)
     }
 }
 
-/// Returns the commands and the position of a snapshot.
-fn restore(snapshot: &Snapshot) -> (Vec<Bytes>, LogPosition) {
+/// Returns the commands of a snapshot.
+fn restore(snapshot: &Snapshot) -> Vec<Bytes> {
     let lines = snapshot.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    (lines.map(|line| snapshot.data.slice_ref(line)).collect(), snapshot.position())
+    lines.map(|line| snapshot.data.slice_ref(line)).collect()
 }

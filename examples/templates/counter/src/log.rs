@@ -107,7 +107,7 @@ fn replay(mut body: Bytes, storage: &mut MemoryStorage) -> Result<(), Box<dyn Er
             SNAPSHOT => storage.apply_snapshot(wire::decode_snapshot(record)?)?,
             ENTRY => storage.append(&vec![wire::decode_entry(record)?].into())?,
             HARD_STATE => storage.set_hard_state(wire::decode_hard_state(record)?),
-            MEMBERS => storage.set_conf_state(wire::decode_conf_state(record)?),
+            MEMBERS => storage.set_initial_members(wire::decode_conf_state(record)?),
             _ => return Err(format!("unknown kind of record: {kind}").into()),
         }
     }

@@ -5,8 +5,8 @@ use std::mem::take;
 
 use bytes::Bytes;
 use raft_core::{
-    Committed, ConfChangeProposal, ConfChangeV2, ConfState, Config, Entry, Index, LogPosition, MemoryStorage,
-    Message, NodeId, Pending, ProposeError, RawNode, ReadMode, Snapshot, StepError, Storage, WriteFailure,
+    Committed, ConfChangeProposal, ConfChangeV2, ConfState, Config, Entry, Index, MemoryStorage, Message,
+    NodeId, Pending, ProposeError, RawNode, ReadMode, Snapshot, StepError, Storage, WriteFailure,
 };
 
 use crate::counter::Counter;
@@ -59,8 +59,6 @@ pub struct Server<F: Files, N> {
     pub node: RawNode<MemoryStorage>,
     /// The replicated state.
     pub counter: Counter,
-    /// The position of the last entry that is applied to `counter`.
-    applied: LogPosition,
     /// The index of the last snapshot.
     saved: Index,
     log: LogFile<F>,
@@ -99,27 +97,16 @@ impl<F: Files, N: Network> Server<F, N> {
         if log.is_empty()? {
             let members = ConfState::default();
             log.write_members(&members)?;
-            storage.set_conf_state(members);
+            storage.set_initial_members(members);
         }
         let (counter, applied) = match storage.snapshot(Index::ZERO, id) {
-            Ok(snapshot) => (Counter::decode(&snapshot.data)?, snapshot.position()),
-            Err(_) => (Counter::default(), LogPosition::ZERO),
+            Ok(snapshot) => (Counter::decode(&snapshot.data)?, snapshot.metadata),
+            Err(_) => Default::default(),
         };
-        let config = Config { applied: applied.index, ..Config::new(id, seed) };
-        let (node, saved) = (RawNode::builder(config).start(storage)?, applied.index);
+        let saved = applied.index;
+        let node = RawNode::builder(Config::new(id, seed)).applied(applied).start(storage)?;
         let (pending, failed_writes, failed_reads) = Default::default();
-        Ok(Server {
-            node,
-            counter,
-            applied,
-            saved,
-            log,
-            log_length,
-            network,
-            pending,
-            failed_writes,
-            failed_reads,
-        })
+        Ok(Server { node, counter, saved, log, log_length, network, pending, failed_writes, failed_reads })
     }
 
     /// Counts a tick.
@@ -180,12 +167,12 @@ impl<F: Files, N: Network> Server<F, N> {
                     Committed::Entry(entry) => self.apply(entry),
                     Committed::Snapshot(snapshot) => {
                         self.counter = Counter::decode(&snapshot.data)?;
-                        (self.applied, self.saved) = (snapshot.position(), snapshot.metadata.index);
+                        self.saved = snapshot.metadata.index;
                     }
                 }
             }
             self.node.advance(&ready)?;
-            let unsaved = self.applied.index.since(self.saved);
+            let unsaved = self.node.applied_index().since(self.saved);
             if unsaved >= self.log_length || (ready.snapshot_needed.is_some() && unsaved > 0) {
                 self.save_snapshot()?;
             }
@@ -207,7 +194,6 @@ impl<F: Files, N: Network> Server<F, N> {
                 self.counter.apply_change(&change);
             }
         }
-        self.applied = entry.position();
         if let Some((request, _)) = self.pending.on_entry(entry.position()) {
             self.network.reply(request, Reply::Written(self.counter.count));
         }
@@ -223,7 +209,7 @@ impl<F: Files, N: Network> Server<F, N> {
                 _ => self.network.reply(request, Reply::Unknown),
             }
         }
-        while let Some((request, result)) = self.pending.next_read(self.applied.index) {
+        while let Some((request, result)) = self.pending.next_read(self.node.applied_index()) {
             match result {
                 Ok(()) => self.network.reply(request, Reply::Read(self.counter.count)),
                 Err(_) => self.failed_reads.push(request),
@@ -232,9 +218,10 @@ impl<F: Files, N: Network> Server<F, N> {
     }
 
     fn save_snapshot(&mut self) -> Result<(), Box<dyn Error>> {
-        let snapshot = Snapshot::new(self.applied, self.node.inspect().conf_state(), self.counter.encode());
+        let Some(metadata) = self.node.inspect().applied() else { return Ok(()) };
+        let snapshot = Snapshot { metadata, data: self.counter.encode().into() };
         self.log.compact(&snapshot, self.node.storage())?;
-        self.saved = self.applied.index;
+        self.saved = snapshot.metadata.index;
         self.node.storage_mut().set_snapshot(snapshot);
         if let Some(index) = self.node.inspect().compaction_index(self.saved, MAX_LAG) {
             self.node.storage_mut().compact(index)?;

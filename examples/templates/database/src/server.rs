@@ -1,6 +1,8 @@
 //! The event loop.
 
-use raft_core::{Bytes, Committed, Config, Entry, Message, Pending, RawNode, ReadMode, Ready, Storage};
+use raft_core::{
+    Bytes, Committed, ConfState, Config, Entry, Message, Pending, RawNode, ReadMode, Ready, Storage,
+};
 
 use crate::database::{Database, Result};
 use crate::machine::{self, COUNT, Rows};
@@ -46,8 +48,8 @@ impl<D: Database, N: Network> Server<D, N> {
     /// waits for a leader. Compaction leaves `keep` applied entries in the log.
     pub fn start(config: Config, keep: u64, database: D, network: N) -> Result<Self> {
         let tables = Tables::open(database)?;
-        // The applied index comes from the state. The stored commit index may be higher or lower.
-        let node = RawNode::builder(Config { applied: tables.applied()?, ..config }).start(tables)?;
+        // The index and the members come from the state. The stored commit index may be higher or lower.
+        let node = RawNode::builder(config).applied(tables.applied()?).start(tables)?;
         Ok(Server { node, network, pending: Pending::default(), keep })
     }
 
@@ -100,11 +102,11 @@ impl<D: Database, N: Network> Server<D, N> {
 
     /// Stores the effects of all committed entries in one batch.
     fn apply(&mut self, ready: &Ready) -> Result<()> {
-        let (mut changed, mut last) = (Rows::new(), None);
+        let (mut changed, mut members, mut last) = (Rows::new(), None, None);
         for committed in ready.committed() {
             match committed {
                 Committed::Entry(entry) => {
-                    self.apply_entry(entry, &mut changed)?;
+                    members = self.apply_entry(entry, &mut changed)?.or(members);
                     last = Some(entry);
                 }
                 // `Tables::write` has replaced the state, in the batch that replaced the log.
@@ -112,11 +114,15 @@ impl<D: Database, N: Network> Server<D, N> {
             }
         }
         let Some(last) = last else { return Ok(()) };
-        let members = self.node.inspect().conf_state();
+        let members = match members {
+            Some(changed) => changed,
+            None => self.node.storage().applied()?.conf_state,
+        };
         self.node.storage_mut().apply(changed, last.position(), members)
     }
 
-    fn apply_entry(&mut self, entry: &Entry, changed: &mut Rows) -> Result<()> {
+    /// Returns the new members, if the entry changes them.
+    fn apply_entry(&mut self, entry: &Entry, changed: &mut Rows) -> Result<Option<ConfState>> {
         let request = self.pending.on_entry(entry.position());
         if let Some(command) = entry.data().and_then(open_envelope) {
             let count = machine::apply(&command, changed, |row| self.node.storage().get(row))?;
@@ -124,9 +130,9 @@ impl<D: Database, N: Network> Server<D, N> {
             request.inspect(|request| self.network.reply(*request, Reply::Count(count)));
         } else if let Some(change) = entry.payload.as_conf_change() {
             // All nodes ignore an invalid change.
-            let _ = self.node.apply_conf_change(&change);
+            return Ok(self.node.apply_conf_change(&change).ok());
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -99,9 +99,9 @@ impl<D: Database> Tables<D> {
         self.database.write(batch, false)
     }
 
-    /// Returns the index of the last applied entry.
-    pub fn applied(&self) -> Result<Index> {
-        Ok(read(&self.database, APPLIED, wire::decode_snapshot)?.metadata.index)
+    /// Returns the position of the last applied entry, and the members there.
+    pub fn applied(&self) -> Result<SnapshotMetadata> {
+        Ok(read(&self.database, APPLIED, wire::decode_snapshot)?.metadata)
     }
 
     /// Returns a row of the state.
@@ -123,12 +123,8 @@ impl<D: Database> Tables<D> {
 impl<D: Database> Storage for Tables<D> {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         let hard_state = read(&self.database, HARD_STATE, wire::decode_hard_state)?;
-        let conf_state = read(&self.database, APPLIED, wire::decode_snapshot)?.metadata.conf_state;
-        Ok(InitialState { hard_state, conf_state })
-    }
-
-    fn snapshot_metadata(&self, _: Index, _: NodeId) -> Result<Option<SnapshotMetadata>, StorageError> {
-        Ok(Some(read(&self.database, APPLIED, wire::decode_snapshot)?.metadata))
+        let applied = read(&self.database, APPLIED, wire::decode_snapshot)?.metadata;
+        Ok(InitialState { hard_state, conf_state: applied.conf_state, state_index: applied.index })
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {

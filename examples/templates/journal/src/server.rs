@@ -65,10 +65,10 @@ pub struct Server {
 
 impl Server {
     pub fn start(config: Config, disk: DiskStorage, journal: Journal, snapshot_every: u64) -> Result<Self> {
-        let applied = disk.snapshot_index();
-        let node = RawNode::builder(Config { applied, forward_proposals: true, ..config }).start(disk)?;
+        let config = Config { forward_proposals: true, ..config };
+        let node = RawNode::builder(config).applied(disk.snapshot_metadata()).start(disk)?;
         let mut server = Server { node, journal, pending: Pending::new(), snapshot_every, is_saving: false };
-        server.restore(applied)?;
+        server.restore(server.node.applied_index())?;
         Ok(server)
     }
 

@@ -34,8 +34,6 @@ pub struct Machine {
 struct Replica {
     node: RawNode<MemoryStorage>,
     state: State,
-    /// The position of the last entry that is applied to `state`.
-    applied: LogPosition,
     /// The numbers of the requests whose commands aren't applied yet.
     requests: Pending<u64>,
     /// Whether the replica may have lost a disk, and hasn't caught up yet. It bootstraps no group meanwhile.
@@ -89,7 +87,7 @@ impl Machine {
 
     /// Returns the state of each replica, with the index up to which it is applied.
     pub fn states(&self) -> impl Iterator<Item = (GroupId, Index, &State)> {
-        self.replicas.iter().map(|(group, replica)| (*group, replica.applied.index, &replica.state))
+        self.replicas.iter().map(|(group, replica)| (*group, replica.node.applied_index(), &replica.state))
     }
 
     /// Counts a tick.
@@ -147,7 +145,7 @@ impl Machine {
             for committed in ready.committed() {
                 match committed {
                     Committed::Entry(entry) => splits.extend(replica.apply(entry, &mut work.answers)?),
-                    Committed::Snapshot(snapshot) => (replica.state, replica.applied) = decode(snapshot)?,
+                    Committed::Snapshot(snapshot) => replica.state = serde_json::from_slice(&snapshot.data)?,
                 }
             }
             replica.node.advance(&ready)?;
@@ -155,7 +153,7 @@ impl Machine {
 
             // A new group must be durable before any snapshot of this one that covers the split.
             if let Some(snapshot) = &ready.snapshot {
-                work.writes.extend(self.join_next(group, &decode(snapshot)?.0)?);
+                work.writes.extend(self.join_next(group, &serde_json::from_slice(&snapshot.data)?)?);
             }
             work.writes.push((group, ready));
             for (new, state) in splits {
@@ -238,39 +236,40 @@ impl Machine {
 
     fn open(&mut self, group: GroupId, storage: MemoryStorage) -> Result<(), Failure> {
         let (state, applied) = match storage.snapshot(Index::ZERO, self.id) {
-            Ok(snapshot) => decode(&snapshot)?,
+            Ok(snapshot) => (serde_json::from_slice(&snapshot.data)?, snapshot.metadata),
             Err(_) => Default::default(),
         };
-        let config = Config { applied: applied.index, ..Config::new(self.id, self.seed ^ group) };
+        let config = Config::new(self.id, self.seed ^ group);
         let initial = storage.initial_state()?;
         let is_empty = initial.conf_state.voters.is_empty();
         let is_recovering = initial.hard_state.catching_up || (is_empty && initial.hard_state.term.is_zero());
-        let mut node = RawNode::builder(config).start(storage)?;
+        let mut node = RawNode::builder(config).applied(applied).start(storage)?;
         if is_empty && !is_recovering {
             // The machine has missed the split, but has forgotten nothing. The group may need its vote.
             node.vouch_for_storage();
         }
-        self.replicas
-            .insert(group, Replica { node, state, applied, requests: Pending::new(), is_recovering });
+        self.replicas.insert(group, Replica { node, state, requests: Pending::new(), is_recovering });
         Ok(())
     }
 
     /// Shortens the log of a group by a snapshot, if it is long enough or if another machine needs one.
     fn make_snapshot(&mut self, group: GroupId, is_needed: bool) -> Result<Option<Ready>, Failure> {
-        let Some(Replica { node, state, applied, .. }) = self.replicas.get_mut(&group) else {
+        let Some(Replica { node, state, .. }) = self.replicas.get_mut(&group) else {
             return Ok(None);
         };
         let latest =
             node.storage().snapshot(Index::ZERO, self.id).map_or(Index::ZERO, |it| it.metadata.index);
-        let new = applied.index.since(latest);
+        let applied = node.applied_index();
+        let new = applied.since(latest);
         if new < LOG_LENGTH && !(is_needed && new > 0) {
             return Ok(None);
         }
-        let snapshot = Snapshot::new(*applied, node.inspect().conf_state(), serde_json::to_vec(state)?);
+        let Some(metadata) = node.inspect().applied() else { return Ok(None) };
+        let snapshot = Snapshot { metadata, data: serde_json::to_vec(state)?.into() };
         // The entries that a peer still needs stay in memory.
-        let unneeded = node.inspect().compaction_index(applied.index, MAX_LAG);
+        let unneeded = node.inspect().compaction_index(applied, MAX_LAG);
         let storage = node.storage_mut();
-        let rest = storage.all_entries().filter(|entry| entry.index > applied.index).cloned().collect();
+        let rest = storage.all_entries().filter(|entry| entry.index > applied).cloned().collect();
         storage.set_snapshot(snapshot.clone());
         unneeded.map_or(Ok(()), |index| storage.compact(index))?;
         Ok(Some(replacement(snapshot, rest, storage.hard_state())))
@@ -284,7 +283,6 @@ impl Replica {
         entry: &Entry,
         answers: &mut Vec<(u64, Answer)>,
     ) -> Result<Option<(GroupId, State)>, Failure> {
-        self.applied = entry.position();
         let (answer, split) = match entry.data() {
             Some(command) => self.state.apply(serde_json::from_slice(command)?),
             None => (Answer::Again, None),
@@ -307,8 +305,4 @@ fn replacement(snapshot: Snapshot, entries: Vec<Entry>, hard_state: HardState) -
     (ready.snapshot, ready.entries) = (Some(snapshot), entries.into());
     (ready.hard_state, ready.must_sync) = (Some(hard_state), true);
     ready
-}
-
-fn decode(snapshot: &Snapshot) -> Result<(State, LogPosition), Failure> {
-    Ok((serde_json::from_slice(&snapshot.data)?, snapshot.position()))
 }

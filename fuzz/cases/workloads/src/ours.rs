@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use raft_core::{
     ConfState, Config, Entries, Index, InitialState, MemoryStorage, Message, NodeId, RawNode, ReadMode,
-    Ready, RoleKind, Snapshot, Storage, StorageError, Term,
+    Ready, RoleKind, Snapshot, SnapshotMetadata, Storage, StorageError, Term,
 };
 
 use crate::harness::weight::{Parts, Weighed};
@@ -104,7 +104,7 @@ impl<S: Store + From<MemoryStorage>> Replica for Ours<S> {
 
     fn start(n: u64, setup: &Setup) -> Ours<S> {
         let storage = MemoryStorage::with_conf_state(conf_state(setup));
-        let mut ours: Ours<S> = Ours::restart(n, setup, (storage.into(), Index::ZERO));
+        let mut ours: Ours<S> = Ours::restart(n, setup, (storage.into(), SnapshotMetadata::default()));
         // Lets a new cluster elect a leader even if one of its nodes is disconnected.
         ours.node.vouch_for_storage();
         ours
@@ -146,16 +146,18 @@ impl<S: Store + From<MemoryStorage>> Replica for Ours<S> {
 }
 
 impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
-    type Stopped = (S, Index);
+    type Stopped = (S, SnapshotMetadata);
 
-    fn stop(mut self) -> (S, Index) {
-        let nothing = MemoryStorage::default().into();
-        (mem::replace(self.node.storage_mut(), nothing), self.applied)
+    fn stop(mut self) -> (S, SnapshotMetadata) {
+        let state = SnapshotMetadata::of_state(self.applied, self.node.inspect().conf_state());
+        (mem::replace(self.node.storage_mut(), MemoryStorage::default().into()), state)
     }
 
-    fn restart(n: u64, setup: &Setup, (storage, applied): (S, Index)) -> Ours<S> {
+    fn restart(n: u64, setup: &Setup, (storage, state): (S, SnapshotMetadata)) -> Ours<S> {
+        let applied = state.index;
         Ours {
-            node: RawNode::builder(Config { applied, ..config(n, setup) })
+            node: RawNode::builder(config(n, setup))
+                .applied(state)
                 .skip_commit_replies(setup.skips_commit_replies)
                 .start(storage)
                 .unwrap(),

@@ -119,10 +119,11 @@ impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
         }
         let mut storage =
             MemoryStorage::new_cluster(io.read("initial").map_or(Vec::new(), |_| io.initial_voters()));
-        let (mut sum, mut applied) = (0, LogPosition::ZERO);
+        let (mut sum, mut applied, mut restored) = Default::default();
         if let Ok(data) = io.read("snapshot") {
             let snapshot = wire::decode_snapshot(data.into())?;
             (sum, applied) = (snapshot.data.clone().try_get_u64()?, snapshot.position());
+            restored = snapshot.metadata.clone();
             storage.apply_snapshot(snapshot)?;
         }
         if let Ok(data) = io.read("state") {
@@ -147,8 +148,7 @@ impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
             io.rename("new", &name)?;
             io.sync_directory()?;
         }
-        let node = RawNode::builder(Config { applied: applied.index, ..Config::new(io.id(), io.seed()) })
-            .start(storage)?;
+        let node = RawNode::builder(Config::new(io.id(), io.seed())).applied(restored).start(storage)?;
         Ok(Server { io, node, sum, applied, saved: applied.index })
     }
 

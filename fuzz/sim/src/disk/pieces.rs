@@ -77,7 +77,7 @@ fn truncated(stored: &MemoryStorage, first: Index) -> Result<MemoryStorage, Stor
         copy.set_snapshot(snapshot);
     }
     copy.append(&stored.all_entries().take_while(|entry| entry.index < first).cloned().collect())?;
-    copy.set_conf_state(stored.initial_state()?.conf_state);
+    copy.set_initial_members(stored.initial_state()?.conf_state);
     copy.set_hard_state(stored.hard_state());
     Ok(copy)
 }

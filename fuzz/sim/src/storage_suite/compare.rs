@@ -1,6 +1,5 @@
 //! Queries everything in a storage, and compares the answers with the model.
 
-use std::num::NonZeroU64;
 use std::ops::Range;
 
 use raft_core::{Entries, Entry, Index, NodeId, Snapshot, Storage, StorageError};
@@ -60,14 +59,15 @@ fn compare_initial<S: Storage>(storage: &S, state: &State) -> Result<(), Broken>
     let initial = initial.map_err(|error| wrong(Rule::HardState, "initial_state()", "known", error))?;
     let call = || "the hard state of initial_state()".to_owned();
     equal(Rule::HardState, call, &state.hard_state, Ok(initial.hard_state))?;
-    // A node that starts from its snapshot takes the members from there.
-    let saved = state.snapshot.as_ref().map_or(Ok(None), |snapshot| {
-        let (index, id) = (snapshot.metadata.index, NodeId::from(NonZeroU64::MIN));
-        Ok(storage.snapshot_metadata(index, id)?.filter(|it| it.index == index))
-    });
-    let call = || "the configuration of snapshot_metadata(), or else of initial_state(),".to_owned();
-    let members = saved.map(|saved| saved.map_or(initial.conf_state, |it| it.conf_state));
-    equal(Rule::ConfState, call, &state.conf_state, members)
+    let index = state.snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.metadata.index);
+    let call = || "the state_index of initial_state()".to_owned();
+    equal(Rule::ConfState, call, &index, Ok(initial.state_index))?;
+    // Beside a snapshot, the node doesn't read the storage's members.
+    if !index.is_zero() {
+        return Ok(());
+    }
+    let call = || "the configuration of initial_state()".to_owned();
+    equal(Rule::ConfState, call, &state.conf_state, Ok(initial.conf_state))
 }
 
 fn compare_bounds<T: StorageUnderTest>(subject: &T, state: &State) -> Result<Index, Broken> {

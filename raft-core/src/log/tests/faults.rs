@@ -225,7 +225,8 @@ fn refusal(faults: &[(Call, Fault)]) -> StorageError {
         storage.set(*call, *fault);
     }
     let hard_state = HardState { term: Term::new(9), ..HardState::default() };
-    let error = RaftLog::new(storage, &config(), &hard_state).unwrap_err();
+    let initial = crate::InitialState { hard_state, ..Default::default() };
+    let error = RaftLog::new(storage, &config(), &initial, Index::ZERO).unwrap_err();
     let StartError::Storage(error) = error else { panic!("{faults:?}: {error:?}") };
     error
 }

@@ -27,7 +27,9 @@ fn start(
 ) -> Result<RawNode<MemoryStorage>, StartError> {
     let mut storage = stored(before, terms);
     storage.set_hard_state(hard_state);
-    RawNode::builder(Config { applied: at(applied), ..config() }).start(storage)
+    let conf_state = storage.initial_state().unwrap_or_default().conf_state;
+    let state = raft_proto::SnapshotMetadata::of_state(at(applied), conf_state);
+    RawNode::builder(config()).applied(state).start(storage)
 }
 
 fn refusal(before: LogPosition, terms: &[u64], hard_state: HardState, applied: u64) -> StartError {
@@ -62,7 +64,7 @@ fn an_applied_index_outside_the_log_is_refused() {
     // Zero means an empty state machine, which would miss all entries before the log.
     for wrong in [0, 2, 6] {
         let error = refusal(position(2, 3), &[2, 2], hard_state(2, 4), wrong);
-        let StartError::AppliedOutsideLog { applied, before, last } = error else { panic!("{error:?}") };
+        let StartError::AppliedOutsideLog { applied, before, last, .. } = error else { panic!("{error:?}") };
         assert_eq!((applied, before, last), (at(wrong), at(3), at(5)));
     }
     for right in [3, 4, 5] {
@@ -124,7 +126,7 @@ fn a_storage_that_cannot_be_read_is_refused() {
 #[test]
 fn every_invalid_setting_is_refused() {
     type Change = fn(&mut Config);
-    let cases: [(Change, ConfigError); 13] = [
+    let cases: [(Change, ConfigError); 12] = [
         (|config| config.heartbeat_ticks = 0, ConfigError::NoHeartbeat),
         (|config| config.heartbeat_ticks = 10, ConfigError::ElectionNotAboveHeartbeat),
         (|config| config.election_ticks = 0, ConfigError::ElectionNotAboveHeartbeat),
@@ -146,7 +148,6 @@ fn every_invalid_setting_is_refused() {
             |config| (config.lease_reads, config.lease_drift_ticks) = (true, u32::MAX),
             ConfigError::DriftLeavesNoLease,
         ),
-        (|config| config.applied = Index::LIMIT.next(), ConfigError::AppliedOutOfRange),
     ];
     for (change, expected) in cases {
         let mut config = config();

@@ -199,7 +199,7 @@ impl LogReader {
     }
 
     /// Returns the index of the latest snapshot when the directory was opened, or zero. The caller restores
-    /// the state machine from that snapshot and sets the core's `Config::applied` to this index.
+    /// the state machine from that snapshot, and passes its metadata to `NodeBuilder::applied`.
     pub fn applied_at_start(&self) -> Index {
         self.log.applied_at_start
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use raft_core::{InitialState, Storage, StorageError};
-use raft_proto::{Entries, Index, NodeId, Snapshot, SnapshotMetadata, Term};
+use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
 
 use super::reader::LogReader;
 use crate::error::ReadError;
@@ -22,7 +22,7 @@ impl From<ReadError> for StorageError {
 impl Storage for LogReader {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         let (hard_state, conf_state) = LogReader::initial_state(self);
-        Ok(InitialState { hard_state, conf_state })
+        Ok(InitialState { hard_state, conf_state, state_index: self.snapshot_index() })
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {
@@ -45,14 +45,5 @@ impl Storage for LogReader {
 
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
         Ok(LogReader::snapshot(self, at_least, to)?)
-    }
-
-    fn snapshot_metadata(
-        &self,
-        at_least: Index,
-        _: NodeId,
-    ) -> Result<Option<SnapshotMetadata>, StorageError> {
-        // Asking for a snapshot would request one.
-        Ok(self.latest_snapshot().map(|it| it.metadata).filter(|it| it.index >= at_least))
     }
 }

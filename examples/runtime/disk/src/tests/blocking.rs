@@ -15,9 +15,8 @@ type Node = RawNode<DiskStorage>;
 fn start(dir: &TempDir, voters: &[u64]) -> Node {
     DiskStorage::bootstrap(dir, &identity(), ConfState::of_voters(voters.iter().copied().map(id))).unwrap();
     let storage = DiskStorage::open(dir, &identity(), options()).unwrap();
-    let config =
-        Config { applied: storage.snapshot_index(), max_committed_bytes: 50, ..Config::new(id(1), 1) };
-    RawNode::builder(config).start(storage).unwrap()
+    let config = Config { max_committed_bytes: 50, ..Config::new(id(1), 1) };
+    RawNode::builder(config).applied(storage.snapshot_metadata()).start(storage).unwrap()
 }
 
 fn persisted(node: &mut Node) -> Option<Ready> {

@@ -108,7 +108,8 @@ impl Driver {
         let storage =
             Offering::new(log.clone(), self.machine.profile().is_on_disk.then_some(self.delivery.applied()));
         let config = self.raft.inspect().config().clone();
-        self.raft = start_core(config, storage, self.commit_on_followers, &self.log)
+        let applied = raft_core::SnapshotMetadata::of_state(self.raft.applied_index(), voters.clone());
+        self.raft = start_core(config, applied, storage, self.commit_on_followers, &self.log)
             .inspect_err(|_| log.set_bootstrap(ConfState::default()))?;
         self.roster.bootstrap(voters);
         self.succession.plan_first_campaign(self.raft.id(), self.group, &self.roster, self.ticks);

@@ -67,12 +67,13 @@ impl Driver {
 
 pub(super) fn start_core<S: Storage>(
     config: Config,
+    applied: SnapshotMetadata,
     storage: S,
     commit_on_followers: bool,
     log: &Logger,
 ) -> Result<RawNode<S>, StartError> {
-    // A recovery replaces the members without an entry, so they may lack the last change in the log.
-    let builder = RawNode::builder(config).logger(log).verify_storage(false).skip_commit_replies(true);
+    let builder =
+        RawNode::builder(config).applied(applied).logger(log).verify_storage(false).skip_commit_replies(true);
     // The node draws a new seed at each start, which a simulation must be able to repeat.
     raft_core::repeatable(|| builder.commit_on_followers(commit_on_followers).start(storage))
 }
@@ -95,11 +96,10 @@ impl Driver {
             output_memory,
             log,
         } = options;
-        let SnapshotMetadata { conf_state, index, term } = metadata;
+        let SnapshotMetadata { conf_state, index, term } = metadata.clone();
         let profile = *machine.facts.profile();
         let (id, seed) = (config.id, config.seed);
-        let config = Config { applied: index, ..config };
-        let raft = start_core(config, storage, commit_on_followers, &log)?;
+        let raft = start_core(config, metadata, storage, commit_on_followers, &log)?;
         let snapshots = if profile.is_on_disk {
             Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
         } else {

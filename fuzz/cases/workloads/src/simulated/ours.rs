@@ -4,8 +4,8 @@ use std::mem::take;
 
 use bytes::Bytes;
 use raft_core::{
-    Body, ConfChangeV2, Config, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind, SnapshotStatus,
-    StepError,
+    Body, ConfChangeV2, ConfState, Config, Index, MemoryStorage, Message, NodeBuilder, NodeId, RawNode,
+    ReadMode, RoleKind, SnapshotStatus, StepError,
 };
 
 use super::model::{Model, Timing};
@@ -19,9 +19,21 @@ fn id(number: usize) -> NodeId {
     NodeId::new(number as u64 + 1).unwrap()
 }
 
-fn open(config: Config, storage: Store, precommits: bool) -> Ours {
-    let builder = RawNode::builder(config).commit_on_followers(precommits);
+fn open(builder: NodeBuilder<Store>, storage: Store, precommits: bool) -> Ours {
+    let builder = builder.commit_on_followers(precommits);
     Ours(raft_core::repeatable(|| builder.start(storage)).unwrap(), precommits)
+}
+
+/// Returns a builder for a state with this index and these members.
+#[cfg(not(feature = "released"))]
+fn restored(config: Config, _: &mut Store, applied: Index, members: ConfState) -> NodeBuilder<Store> {
+    RawNode::builder(config).applied(raft_core::SnapshotMetadata::of_state(applied, members))
+}
+
+#[cfg(feature = "released")]
+fn restored(config: Config, store: &mut Store, applied: Index, members: ConfState) -> NodeBuilder<Store> {
+    store.memory.set_conf_state(members);
+    RawNode::builder(Config { applied, ..config })
 }
 
 fn packet(message: Message) -> Packet<Message> {
@@ -51,12 +63,14 @@ impl Replica for Ours {
             ..Config::new(id(number), seed)
         };
         let storage = Store::new(MemoryStorage::new_cluster((0..voters).map(id)), log, 0);
-        open(config, storage, model.precommits)
+        open(RawNode::builder(config), storage, model.precommits)
     }
 
     fn restart(&mut self, seed: u64) {
-        let config = Config { seed, applied: self.0.applied_index(), ..self.0.inspect().config().clone() };
-        *self = open(config, self.0.storage().reopened(), self.1);
+        let (inspect, mut storage) = (self.0.inspect(), self.0.storage().reopened());
+        let config = Config { seed, ..inspect.config().clone() };
+        let builder = restored(config, &mut storage, self.0.applied_index(), inspect.conf_state());
+        *self = open(builder, storage, self.1);
     }
 
     fn tick(&mut self) {
@@ -127,8 +141,7 @@ impl Replica for Ours {
         let mut ready = self.0.has_ready().then(|| self.0.ready())?;
         self.0.storage_mut().memory.persist(&ready).unwrap();
         for change in ready.committed_entries.iter().filter_map(|entry| entry.payload.as_conf_change()) {
-            let members = self.0.apply_conf_change(&change).unwrap();
-            self.0.storage_mut().memory.set_conf_state(members);
+            self.0.apply_conf_change(&change).unwrap();
         }
         if let Some(last) = ready.committed_entries.last() {
             self.0.on_applied(last.index).unwrap();

@@ -76,7 +76,7 @@ fn each_fault_breaks_the_expected_rule() {
         (ForgetsTheTermBeforeTheLog, Rule::Terms),
         (KeepsTheLogUnderASnapshot, Rule::Bounds),
         (GivesOldSnapshots, Rule::NoSnapshot),
-        (ForgetsTheSnapshotsConfiguration, Rule::ConfState),
+        (HidesItsSnapshot, Rule::ConfState),
         (CompactsTooMuch, Rule::Compaction),
         (BeginsOneLate, Rule::Entries),
         (TakesEmptyCommandsForTermStarts, Rule::Entries),

@@ -126,15 +126,6 @@ impl<S: Storage> Storage for Offering<S> {
         Ok(state)
     }
 
-    fn snapshot_metadata(
-        &self,
-        _: Index,
-        _: NodeId,
-    ) -> Result<Option<raft_core::SnapshotMetadata>, StorageError> {
-        // Asking for a snapshot would request one.
-        Ok(None)
-    }
-
     fn first_index(&self) -> Result<Index, StorageError> {
         self.log.first_index()
     }

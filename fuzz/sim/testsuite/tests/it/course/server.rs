@@ -48,20 +48,21 @@ impl Program for Server {
     type Write = Ready;
 
     fn start(id: NodeId, disk: &Disk, seed: u64) -> Result<Server, String> {
-        let snapshot = disk.newest_snapshot().map(|snapshot| snapshot.metadata.index);
+        let applied = disk.newest_snapshot().map(|snapshot| snapshot.metadata);
+        let restored = applied.as_ref().map(|applied| applied.index);
         // With ticks of 50 ms, elections begin after 300 to 600 ms, and heartbeats are sent every 100 ms. A
         // snapshot that was lost is sent again after half a second.
         let config = Config {
-            applied: snapshot.unwrap_or_default(),
             election_ticks: 6,
             heartbeat_ticks: 2,
             snapshot_retry_ticks: 10,
             ..Config::new(id, seed)
         };
-        let raft = raft_core::repeatable(|| RawNode::builder(config).start(disk.clone()))
-            .map_err(|error| error.to_string())?;
+        let builder = RawNode::builder(config).applied(applied.unwrap_or_default());
+        let raft =
+            raft_core::repeatable(|| builder.start(disk.clone())).map_err(|error| error.to_string())?;
         let conf_state = raft.inspect().conf_state();
-        Ok(Server { raft, disk: disk.clone(), conf_state, restored: snapshot, since_snapshot: 0 })
+        Ok(Server { raft, disk: disk.clone(), conf_state, restored, since_snapshot: 0 })
     }
 
     fn tick(&mut self) {
