@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use raft_core::{
-    Config, Index, MemoryStorage, NodeBuilder, NodeId, Payload, RawNode, ReadMode, Ready, SnapshotMetadata,
-    SnapshotStatus, Storage,
+    Config, Index, Library, MemoryStorage, NodeBuilder, NodeId, Payload, RawNode, ReadMode, Ready,
+    SnapshotMetadata, SnapshotStatus, Storage,
 };
 
 use super::any::{self, Near};

@@ -159,7 +159,7 @@ fn a_follower_with_the_longest_timeout_does_not_grant_votes_forever() {
     for judges_progress in [true, false] {
         let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], |config| {
             figure_2(config);
-            config.check_quorum_each_tick = judges_progress;
+            config.imitates = (!judges_progress).then_some(raft_core::Library::Etcd);
         });
         cluster.node_mut(1).set_election_timeout(19);
         let campaigns = (10..30).any(|term| {
@@ -167,7 +167,7 @@ fn a_follower_with_the_longest_timeout_does_not_grant_votes_forever() {
             cluster.ticks(1, 18);
             cluster.term(1) > term
         });
-        assert!(campaigns, "check_quorum_each_tick is {judges_progress}");
+        assert!(campaigns, "judges progress: {judges_progress}");
     }
 }
 

@@ -425,14 +425,24 @@ fn a_transfer_to_a_node_that_has_just_missed_a_heartbeat_stops_no_writes() {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_is_replaced_whatever_the_other_settings() {
+    for configure in crate::cluster::OTHER_SETTINGS {
+        let mut cluster = elected(3, configure);
+        cluster.set_disk(1, Disk::Held);
+        cluster.propose(1, "write").unwrap();
+        cluster.rounds(100);
+        assert!(matches!(cluster.leader(), Some(2 | 3)));
+    }
+}
+
+#[test]
 fn replies_are_enough_for_a_leader_that_imitates_another_library() {
     let like_etcd = elected(3, |config| *config = Config::like_etcd(config.id, 0));
-    let unchecked = elected(3, |config| config.check_quorum = false);
     let mut ignoring = Cluster::new(3);
     let builder = raft_core::RawNode::builder(Config::new(id(1), 0)).ignore_gray_failures(true);
     *ignoring.node_mut(1) = builder.vouch_for_storage(true).start(ignoring.disk(1).clone()).unwrap();
     ignoring.elect(1);
-    for mut cluster in [like_etcd, unchecked, ignoring] {
+    for mut cluster in [like_etcd, ignoring] {
         lose_appends(&mut cluster);
         assert_eq!(ticks_in_office(&mut cluster), 200);
     }

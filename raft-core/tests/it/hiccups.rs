@@ -40,7 +40,9 @@ fn a_leader_that_has_lost_its_quorum_is_back_with_the_next_tick() {
 
 #[test]
 fn followers_without_the_order_of_succession_elect_a_leader_after_their_timeout() {
-    let mut cluster = after_lost_replies(|config| config.check_quorum_each_tick = config.id == id(1));
+    let mut cluster = after_lost_replies(|config| {
+        config.imitates = (config.id != id(1)).then_some(raft_core::Library::Etcd)
+    });
     cluster.rounds(5);
     assert_eq!(cluster.leader(), None);
     cluster.rounds(6);

@@ -58,7 +58,7 @@ fn repeated_probes_count_towards_the_window() {
     cluster.settle();
     cluster.rounds(8);
     assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (3, 9));
-    cluster.node_mut(1).reconfigure(|config| config.batch_messages = false).unwrap();
+    cluster.node_mut(1).reconfigure(|config| config.imitates = Some(raft_core::Library::Etcd)).unwrap();
     cluster.round();
     assert_eq!(sent_to(&cluster, 3, has_entries), 4, "without batching, as in etcd, they don't");
 }

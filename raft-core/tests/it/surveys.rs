@@ -28,7 +28,7 @@ fn is_survey(message: &Message) -> bool {
 #[test]
 fn a_leader_with_the_quorum_check_of_etcd_holds_no_survey() {
     let mut cluster = stalled(1);
-    cluster.node_mut(1).reconfigure(|config| config.check_quorum_each_tick = false).unwrap();
+    cluster.node_mut(1).reconfigure(|config| config.imitates = Some(raft_core::Library::Etcd)).unwrap();
     cluster.rounds(50);
     assert!(!cluster.sent.iter().any(is_survey));
 }

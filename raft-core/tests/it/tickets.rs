@@ -339,10 +339,26 @@ fn held_writes_are_lost_with_their_leader_or_after_four_timeouts() {
 }
 
 #[test]
+fn a_write_that_arrives_twice_is_applied_once_whatever_the_other_settings() {
+    for configure in crate::cluster::OTHER_SETTINGS {
+        let mut cluster = Cluster::elected(3, |config| {
+            config.forward_proposals = true;
+            configure(config);
+        });
+        let ticket = intercept(&mut cluster, 2, "a");
+        cluster.deliver(ticket.clone());
+        cluster.deliver(ticket);
+        cluster.settle();
+        assert_eq!((cluster.applied(2), cluster.answers(2)), (vec!["a".to_owned()], vec![("a", Ok(2))]));
+    }
+}
+
+#[test]
 fn beside_a_node_without_tickets_the_outcome_is_unknown_at_once() {
     for plain in [1, 2] {
         let mut cluster = Cluster::with(3, |config| {
-            (config.forward_proposals, config.batch_messages) = (true, config.id != id(plain));
+            config.forward_proposals = true;
+            config.imitates = (config.id == id(plain)).then_some(raft_core::Library::Etcd);
         });
         cluster.elect(1);
         cluster.client_writes(2, "a");

@@ -215,7 +215,7 @@ mod tests {
             text.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(": ")).collect();
         assert!(fields.len() > 20, "{text}");
         for (field, _) in fields {
-            let internal = field.starts_with(' ') || ["id", "applied"].contains(&field);
+            let internal = field.starts_with(' ') || ["id", "imitates"].contains(&field);
             assert!(internal || LIST.iter().any(|setting| setting.name == field), "{field} is missing");
         }
     }

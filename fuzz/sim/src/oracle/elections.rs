@@ -587,7 +587,7 @@ pub(super) fn is_roll_call(body: &Body) -> bool {
 
 /// Returns whether a node with these settings follows the order of succession.
 fn orders_successors(config: &Config) -> bool {
-    config.pre_vote && config.check_quorum && config.check_quorum_each_tick
+    config.pre_vote && config.check_quorum && config.imitates.is_none()
 }
 
 /// Returns the position of a node among all.

@@ -191,7 +191,7 @@ impl Flow {
         // A lost append may be repeated in parts, for example after its size limit was lowered.
         let (previous, highest) = sender.ends[to];
         let is_part =
-            raw.inspect().config().batch_messages && append.prev.index == previous && last <= highest;
+            raw.inspect().config().imitates.is_none() && append.prev.index == previous && last <= highest;
         sender.ends[to] = (last, last.max(highest));
         *unanswered += u32::from(!is_part);
         // A probe may exceed the window after the peer was reported unreachable, or was removed and added
@@ -287,7 +287,7 @@ impl Flow {
         let is_unresponsive = |to| {
             let Some(sender) = self.0.get(position(raw.id())) else { return false };
             let limit = raw.inspect().config().heartbeat_ticks + sender.transferring;
-            raw.inspect().config().check_quorum_each_tick && sender.silent.get(position(to)) > Some(&limit)
+            raw.inspect().config().imitates.is_none() && sender.silent.get(position(to)) > Some(&limit)
         };
         if let Some(to) = raw.inspect().transferee().filter(|to| !is_unresponsive(*to)) {
             return broken(

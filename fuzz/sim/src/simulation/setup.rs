@@ -259,6 +259,8 @@ fn any_options(rng: &mut Rng, id: NodeId, shared: &Config) -> NodeOptions {
     config.forward_proposals = rng.u32(0..4) > 0;
     config.skip_commit_broadcast = rng.u32(0..4) == 0;
     config.batch_messages = rng.bool();
+    let imitates = !shared.check_quorum_each_tick && crate::hash::mix(config.seed, 2).is_multiple_of(2);
+    config.imitates = imitates.then_some(raft_core::Library::Etcd);
     config.priority = if rng.u32(0..6) == 0 { rng.i64(-1..=1) } else { 0 };
     let durable_machine = rng.u32(0..3) == 0;
     // A state machine that survives crashes must not be ahead of the log.

@@ -417,7 +417,7 @@ impl<P: Parts> World<P> {
             let config = raw.inspect().config();
             let is_large =
                 before.inflight_messages > 1 && before.inflight_bytes > config.max_message_bytes / 4;
-            let may_keep = config.batch_messages && is_large;
+            let may_keep = config.imitates.is_none() && is_large;
             if before.state == PeerState::Replicate && ahead && peer != at && !may_keep {
                 return broken(
                     Invariant::UnreachablePeer,

@@ -91,7 +91,7 @@ pub(super) fn send_next<S: Storage>(
     sends_commit: bool,
     cache: &mut ReadCache,
 ) {
-    if peer.waits_for_more(common.log.last().index) && common.rules().retransmits {
+    if peer.waits_for_more(common.log.last().index) && common.config.batch_messages {
         return;
     }
     if sends_commit && peer.lacks_commit(common.log.committed()) {

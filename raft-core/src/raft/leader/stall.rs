@@ -63,8 +63,11 @@ impl Leader {
     /// Checks the progress of the last election timeout. Returns the evidence if this leader must give way.
     pub(super) fn check_progress<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
         // With any settings, a fence may need the followers to know of the stall.
-        let awaited =
-            if common.rules().gives_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
+        let awaited = if common.rules().judges_progress || self.catch_ups.is_some() {
+            self.awaited(common)
+        } else {
+            None
+        };
         let Some((awaited, number)) = awaited.map(|(what, at)| (Some(what), at)) else {
             self.stall = Stall::default();
             return None;
@@ -85,9 +88,8 @@ impl Leader {
     fn continue_surveys<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
         let done = self.stall.survey.take_if(|survey| survey.has_quorum(common));
         if let Some(survey) = &done
-            && common.config.check_quorum
             // Even with etcd's settings, outdated voters must not keep a node from catching up.
-            && (common.rules().gives_way || survey.has_missed_change(common))
+            && (common.rules().judges_progress || common.config.check_quorum && survey.has_missed_change(common))
         {
             self.stall.surveys = self.stall.surveys.saturating_add(1);
             if !self.expects_quorum(common) {
