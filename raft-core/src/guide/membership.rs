@@ -5,6 +5,7 @@
 //! [`apply_conf_change`]: crate::RawNode::apply_conf_change
 //! [`cancel_snapshot_request`]: crate::RawNode::cancel_snapshot_request
 //! [`request_covering_snapshot`]: crate::RawNode::request_covering_snapshot
+//! [`require_new_quorum`]: crate::NodeBuilder::require_new_quorum
 //! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
 //! [`standing`]: crate::BasicStatus::standing
 //! [`transfer_leader`]: crate::RawNode::transfer_leader

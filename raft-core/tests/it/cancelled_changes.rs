@@ -20,7 +20,8 @@ fn restart_with_state(cluster: &mut Cluster, n: u64) {
 fn the_members_stay_the_same_and_restart() {
     let changes = [&[(AddVoter, 9)][..], &[(AddLearner, 9)], &[(Remove, 2)], &[(AddVoter, 9), (Remove, 1)]];
     for (voters, steps) in (1..=4).flat_map(|voters| changes.map(|steps| (voters, steps))) {
-        let mut cluster = Cluster::elected(voters, |_| {});
+        let mut cluster = Cluster::new(voters).accepting_any_quorum();
+        cluster.elect(1);
         let (all, before) = (cluster.numbers(), cluster.conf_state(1));
         commit_and_cancel(&mut cluster, steps);
         all.iter().for_each(|n| restart_with_state(&mut cluster, *n));

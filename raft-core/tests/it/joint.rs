@@ -22,7 +22,7 @@ fn in_configuration(state: &ConfState, configure: impl Fn(&mut Config)) -> Clust
 #[test]
 fn one_joint_change_replaces_several_nodes_and_leaves_automatically() {
     for how in [ConfChangeTransition::Auto, ConfChangeTransition::JointImplicit] {
-        let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4, 5], |_| {});
+        let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4, 5], |_| {}).accepting_any_quorum();
         cluster.elect(1);
         let steps = [(AddVoter, 4), (AddVoter, 5), (Remove, 2), (Remove, 3)];
         cluster.change_and_settle(1, transition(how, &steps));

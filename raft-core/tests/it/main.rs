@@ -55,6 +55,7 @@ mod many_groups;
 mod membership;
 mod membership_and_crashes;
 mod membership_and_elections;
+mod new_quorum;
 mod newcomers;
 mod options;
 mod overdue;

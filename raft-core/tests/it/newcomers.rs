@@ -471,7 +471,7 @@ fn a_joint_configuration_is_not_left_for_a_voter_that_has_not_answered() {
 #[test]
 fn a_new_voter_catches_up_although_one_of_three_is_down() {
     let disks = (1..=3).map(|n| (n, founder(&[1, 2, 3]))).chain([(4, MemoryStorage::joining())]);
-    let mut cluster = Cluster::from_disks(disks, |_| {});
+    let mut cluster = Cluster::from_disks(disks, |_| {}).accepting_any_quorum();
     cluster.elect(1);
     cluster.rounds(3);
     cluster.crash(3);
@@ -563,7 +563,7 @@ fn voters_are_added_in_a_row_only_while_those_with_standing_stay_a_majority() {
 
 #[test]
 fn a_new_voter_does_not_count_as_dead_while_it_may_be_restoring_its_snapshot() {
-    let mut pair = Cluster::with_spares(&[1, 2], &[3, 4], |_| {});
+    let mut pair = Cluster::with_spares(&[1, 2], &[3, 4], |_| {}).accepting_any_quorum();
     pair.elect(1);
     pair.wipe(3, MemoryStorage::joining());
     assert!(adds_voter(&mut pair, 1, 3));
@@ -576,13 +576,14 @@ fn a_new_voter_does_not_count_as_dead_while_it_may_be_restoring_its_snapshot() {
 
 #[test]
 fn a_voter_is_added_in_place_of_a_dead_one_that_the_leader_has_never_seen() {
-    let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4], |_| {});
+    let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4], |_| {}).accepting_any_quorum();
     cluster.elect(1);
     cluster.crash(1);
     let leader = cluster.elect_among(&[2, 3]);
     assert!(adds_voter(&mut cluster, leader, 4));
 
-    let mut pair = Cluster::elected(2, |_| {});
+    let mut pair = Cluster::new(2).accepting_any_quorum();
+    pair.elect(1);
     pair.lose_if(|message| message.to > id(2));
     assert_eq!([3, 4].map(|new| adds_voter(&mut pair, 1, new)), [true, true]);
 }

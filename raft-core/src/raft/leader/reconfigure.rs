@@ -43,7 +43,9 @@ pub(super) fn admit<S: Storage>(
     // Without validation, this rule presumes more, but still applies: no caller can know which voters have
     // caught up.
     let next = next.ok().filter(|next| common.membership.is_changed_by(change, next));
-    let catching_up = next.and_then(|next| check_caught_up(common, leader, &next).err());
+    let catching_up = next.and_then(|next| {
+        check_caught_up(common, leader, &next).and_then(|()| check_new_quorum(common, leader, &next)).err()
+    });
     match refusal.filter(|_| !common.config.disable_conf_change_validation).or(catching_up) {
         Some(refusal) => {
             debug!(common.trace, "membership change refused", "index" => index, "why" => refusal);
@@ -95,6 +97,24 @@ fn check_caught_up<S: Storage>(
     let previous_help = next.is_joint() || next.is_pair() || replaces_dead;
     let can_elect = next.is_quorum(stays) || previous_help && voters.is_quorum(stays);
     if can_commit && can_elect { Ok(()) } else { Err(ConfChangeRefusal::VotersCatchingUp) }
+}
+
+/// Checks that the voters after a change can commit, so that the change doesn't stop a working cluster.
+fn check_new_quorum<S: Storage>(
+    common: &Common<S>,
+    leader: &Leader,
+    next: &Configuration,
+) -> Result<(), ConfChangeRefusal> {
+    if !common.rules().requires_new_quorum || common.config.disable_conf_change_validation {
+        return Ok(());
+    }
+    // A single voter has no quorum without its first peer, so it trusts a node that it has never contacted.
+    let is_alone = common.membership.voters().voters().all(|id| id == common.id());
+    let works = |id| match leader.progress.get(id) {
+        Some(peer) => leader.is_active(common, id) && leader.progress.is_full(id) && !peer.is_snapshot(),
+        None => is_alone,
+    };
+    if next.voters().is_quorum(works) { Ok(()) } else { Err(ConfChangeRefusal::VotersCatchingUp) }
 }
 
 impl Leader {

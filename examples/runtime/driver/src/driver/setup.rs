@@ -74,6 +74,8 @@ pub(super) fn start_core<S: Storage>(
 ) -> Result<RawNode<S>, StartError> {
     let builder =
         RawNode::builder(config).applied(applied).logger(log).verify_storage(false).skip_commit_replies(true);
+    // The driver has checks of its own, which an operator can override.
+    let builder = builder.require_new_quorum(false);
     // The node draws a new seed at each start, which a simulation must be able to repeat.
     raft_core::repeatable(|| builder.commit_on_followers(commit_on_followers).start(storage))
 }
