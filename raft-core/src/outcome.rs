@@ -57,8 +57,8 @@ impl fmt::Display for ForwardEnd {
     }
 }
 
-/// Requests have waited for at least ten election timeouts, because this node is partitioned or removed, or
-/// no quorum works. They may still succeed. [`Pending`](crate::Pending) gives them up.
+/// Requests have waited for at least ten election timeouts, because this node is partitioned or removed, its
+/// disk hangs, or no quorum works. They may still succeed. [`Pending`](crate::Pending) gives them up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Overdue {
     /// The last index that this node can apply. Requests up to here only wait for your state machine.

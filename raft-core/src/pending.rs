@@ -73,8 +73,9 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// [on any node](crate::guide::network#writes-on-any-node).
 ///
 /// No request waits forever. It ends once the node has caught up with a leader, even if the cluster is idle.
-/// If the node is partitioned or removed, or no quorum works, the request is [overdue](Overdue) after 10 to 25
-/// election timeouts: a write then ends as unknown, and a read times out. For a shorter timeout of your own,
+/// If the node is partitioned or removed, its disk hangs, or no quorum works, the request is [overdue](Overdue)
+/// after 10 to 25 election timeouts: a write then ends as unknown, and a read times out. That needs only ticks
+/// and `Ready`s, so it can't help while your loop or your state machine is blocked. For a timeout of your own,
 /// remove requests with [`retain_writes`](Pending::retain_writes) and [`retain_reads`](Pending::retain_reads).
 #[derive(Clone, Debug)]
 pub struct Pending<W, R = W> {
@@ -119,7 +120,9 @@ impl<W, R> Pending<W, R> {
     /// [`next_failed_write`](Pending::next_failed_write) returns `client`, even if the node refuses it.
     pub fn propose<S: Storage>(&mut self, node: &mut RawNode<S>, command: Bytes, client: W) {
         match node.propose(command) {
-            Ok(Proposal::Appended { term, last, .. }) => self.add_write(LogPosition::new(term, last), client),
+            Ok(Proposal::Appended { term, last, .. }) => {
+                self.insert_write(LogPosition::new(term, last), client)
+            }
             Ok(Proposal::Forwarded { .. }) => {
                 self.forwarded.push_back((client, node.inspect().last_forward()))
             }
@@ -131,7 +134,7 @@ impl<W, R> Pending<W, R> {
     pub fn propose_change<S: Storage>(&mut self, node: &mut RawNode<S>, change: ConfChangeV2, client: W) {
         match node.propose_conf_change(change) {
             Ok(ConfChangeProposal::Appended { term, index }) => {
-                self.add_write(LogPosition::new(term, index), client)
+                self.insert_write(LogPosition::new(term, index), client)
             }
             Ok(ConfChangeProposal::Forwarded { .. }) => {
                 self.forwarded.push_back((client, node.inspect().last_forward()))
@@ -145,7 +148,12 @@ impl<W, R> Pending<W, R> {
 
     /// Adds a write that a leader has appended at `position`: a command of a batch, or one that you
     /// forwarded yourself. It fails at once if this node is already past that position.
-    pub fn add_write(&mut self, position: LogPosition, client: W) {
+    pub fn add_write<S: Storage>(&mut self, node: &mut RawNode<S>, position: LogPosition, client: W) {
+        node.watch_write(position);
+        self.insert_write(position, client);
+    }
+
+    fn insert_write(&mut self, position: LogPosition, client: W) {
         if let Some(failure) = WriteFailure::of(position, self.decided) {
             self.fail_write(client, failure);
         } else {
@@ -232,7 +240,7 @@ impl<W, R> Pending<W, R> {
     #[cold]
     fn fail_decided_writes(&mut self) {
         for (client, position) in core::mem::take(&mut self.writes) {
-            self.add_write(position, client);
+            self.insert_write(position, client);
         }
     }
 
@@ -247,7 +255,7 @@ impl<W, R> Pending<W, R> {
             ForwardEnd::Appended { first } if first.term == self.decided.term && first <= self.decided => {
                 WriteFailure::Applied { index: first.index }
             }
-            ForwardEnd::Appended { first } => return self.add_write(first, client),
+            ForwardEnd::Appended { first } => return self.insert_write(first, client),
             ForwardEnd::Refused(error) => WriteFailure::Refused(error),
             ForwardEnd::ChangeRefused(reason) => WriteFailure::ChangeRefused(reason),
             ForwardEnd::Lost => WriteFailure::Lost,

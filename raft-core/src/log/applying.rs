@@ -32,12 +32,23 @@ impl<S: Storage> RaftLog<S> {
     pub(crate) fn to_apply(&self) -> Range<Index> {
         let waits_for_snapshot = self.tail.snapshot().is_some() || !self.snapshot_request.is_zero();
         let blocked = self.apply_window.is_paused() || self.apply_window.read_failed || waits_for_snapshot;
+        let end = if blocked { self.delivered } else { self.apply_limit() };
+        self.delivered.next()..end.next()
+    }
+
+    /// Returns whether a received snapshot isn't durable yet.
+    pub(crate) fn has_pending_snapshot(&self) -> bool {
+        self.tail.snapshot().is_some()
+    }
+
+    /// Returns the last index that may be handed out without a further commit or write.
+    #[inline]
+    pub(crate) fn apply_limit(&self) -> Index {
         let limit = match self.apply_window.max_ahead() {
             Some(ahead) => self.committed.min(self.durable().plus(ahead)),
             None => self.committed,
         };
-        let end = if blocked { self.delivered } else { limit.max(self.delivered) };
-        self.delivered.next()..end.next()
+        limit.max(self.delivered)
     }
 
     /// Hands out a batch of committed entries to apply, if there are any. Returns whether the commit index

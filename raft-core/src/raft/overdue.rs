@@ -1,4 +1,5 @@
-//! Notices requests that wait for a commit which doesn't come, so that the caller can give them up.
+//! Notices requests that wait for a commit or a disk write which doesn't come, so that the caller can give them
+//! up.
 //!
 //! The node keeps no list of requests, only the highest position for which any waits. That position is due at
 //! the second check after it was noted, or at the first if nothing else was waiting.
@@ -31,9 +32,18 @@ pub(super) struct Watch {
     later: LogPosition,
 }
 
-/// Returns the last index that the node can hand out without the help of another.
-pub(super) fn reached<S: Storage>(common: &Common<S>) -> Index {
-    if common.log.snapshot_request().is_some() { common.log.delivered() } else { common.log.committed() }
+/// Returns the last index that only the state machine has yet to apply.
+pub(super) fn delivered<S: Storage>(common: &Common<S>) -> Index {
+    // A received snapshot counts as delivered, but can be restored only once it is durable.
+    if common.log.has_pending_snapshot() { common.log.applied() } else { common.log.delivered() }
+}
+
+/// Returns the last index that the node can deliver without the help of another node, or of its disk.
+fn deliverable<S: Storage>(common: &Common<S>) -> Index {
+    let log = &common.log;
+    let is_stopped =
+        log.snapshot_request().is_some() || log.awaits_commit_sync() || log.has_pending_snapshot();
+    if is_stopped { delivered(common) } else { log.apply_limit() }
 }
 
 impl Watch {
@@ -64,16 +74,20 @@ impl Watch {
             return;
         }
         let watched = core::mem::take(self);
-        let after = reached(common);
         // An entry of a later term decides all requests of earlier ones.
-        let reached = LogPosition::new(common.log.term(after).unwrap_or_default(), after);
+        let position = |index| LogPosition::new(common.log.term(index).unwrap_or_default(), index);
+        let (reached, delivered) = (position(deliverable(common)), position(delivered(common)));
         let unconfirmed_reads = round.is_some() && round == watched.round;
-        if watched.position > reached || unconfirmed_reads {
+        let is_overdue = watched.position > reached;
+        if is_overdue || unconfirmed_reads {
             common.outbox.events().overdue =
-                Some(Overdue { after, through: watched.position, unconfirmed_reads });
+                Some(Overdue { after: reached.index, through: watched.position, unconfirmed_reads });
         }
-        if watched.later > reached.max(watched.position) || round.is_some() {
-            self.note(common, watched.later, round);
+        // Until an entry is delivered, the disk can still hang, or the caller can request a snapshot.
+        let open = watched.later.max(watched.position);
+        let ended = if is_overdue { watched.position } else { delivered };
+        if open > ended || round.is_some() {
+            self.note(common, if open > ended { open } else { LogPosition::ZERO }, round);
         }
     }
 }

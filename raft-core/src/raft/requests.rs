@@ -133,12 +133,20 @@ impl<S: Storage> Raft<S> {
         self.watch(self.common.log.last(), self.read_round());
     }
 
+    /// Notes that the caller waits for an entry. A leader watches its own entries by itself.
+    #[inline]
+    pub(crate) fn watch_write(&mut self, position: LogPosition) {
+        if self.leader().is_none() || position.term != self.common.term() {
+            self.watch(position, None);
+        }
+    }
+
     fn read_round(&self) -> ReadRound {
         Some((self.common.term(), self.leader().and_then(Leader::awaited_round)?))
     }
 
     fn watch(&mut self, position: LogPosition, round: ReadRound) {
-        let waits = position.index > overdue::reached(&self.common) || round.is_some();
+        let waits = position.index > overdue::delivered(&self.common) || round.is_some();
         if waits && self.common.rules().reports_overdue {
             self.waits.get_or_insert_default().watch.note(&mut self.common, position, round);
         }

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use bytes::Bytes;
-use raft_proto::{ConfChangeV2, Entry, Payload};
+use raft_proto::{ConfChangeV2, Entry, LogPosition, Payload};
 
 use super::RawNode;
 use crate::error::ProposeError;
@@ -169,5 +169,12 @@ impl<S: Storage> RawNode<S> {
     /// Returns a [`ReadError`] if no leader is known, too many reads are pending, or `mode` isn't enabled.
     pub fn read_index(&mut self, context: Bytes, mode: ReadMode) -> Result<(), ReadError> {
         self.raft_mut().read_index(context, mode)
+    }
+
+    /// Notes that you wait for the entry at `position`, because you have forwarded a write by your own means.
+    /// A `Ready` then reports it as [overdue](crate::Overdue) if its outcome doesn't arrive.
+    /// [`Pending::add_write`](crate::Pending::add_write) calls this.
+    pub fn watch_write(&mut self, position: LogPosition) {
+        self.raft_mut().watch_write(position);
     }
 }

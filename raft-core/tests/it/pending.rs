@@ -24,11 +24,12 @@ fn each_write_ends_once_and_agrees_with_the_log() {
     let steps = vec((0..2_u64, any::<bool>(), vec((1..8_u64, 1..14_u64), 0..4)), 1..12);
     for_all(600, &steps, |mut steps| {
         steps.push((8, false, Vec::new()));
+        let mut node = follower();
         let (mut pending, mut last, mut was_hidden) = (Pending::<_>::new(), at(1, 0), false);
         let (mut log, mut writes, mut ended) = (Vec::new(), Vec::new(), Vec::new());
         for (increment, is_hidden, new) in steps {
             for write in new.into_iter().map(|(t, i)| at(t, i)) {
-                pending.add_write(write, writes.len());
+                pending.add_write(&mut node, write, writes.len());
                 writes.push(write);
             }
             last = at(last.term.get() + increment, last.index.get() + 1);
@@ -72,8 +73,8 @@ fn an_election_in_an_idle_cluster_decides_writes_beyond_the_end_of_the_log() {
 #[test]
 fn a_snapshot_hides_only_the_writes_that_it_covers() {
     let (mut node, mut pending) = (follower(), Pending::<&str>::new());
-    pending.add_write(at(1, 6), "later");
-    pending.add_write(at(1, 5), "hidden");
+    pending.add_write(&mut node, at(1, 6), "later");
+    pending.add_write(&mut node, at(1, 5), "hidden");
     node.step(message(2, 1, 1, install(snapshot(at(1, 5), conf_state(&[1, 2, 3], &[]))))).unwrap();
     pending.on_ready(&node.ready());
     assert_eq!(pending.next_failed_write(), Some(("hidden", WriteFailure::Unknown { index: index(5) })));

@@ -60,7 +60,11 @@ impl Driver {
             Ok(LogPosition { term, mut index }) => {
                 for write in batch {
                     self.trace.appended(write.number, term, index);
-                    self.callers.add_write(LogPosition::new(term, index), (write.number, write.answer));
+                    self.callers.add_write(
+                        &mut self.raft,
+                        LogPosition::new(term, index),
+                        (write.number, write.answer),
+                    );
                     index = index.next();
                 }
                 self.delivery.on_own_write(LogPosition::new(term, index.prev()));
@@ -133,7 +137,7 @@ impl Driver {
     pub(super) fn on_appended(&mut self, leader: NodeId, id: u64, first: Index, refused: Vec<(u32, String)>) {
         self.forwarding.on_appended(leader, id, first, refused, self.delivery.handed().index, |at, write| {
             self.delivery.on_own_write(at);
-            self.callers.add_write(at, (write.number, write.answer));
+            self.callers.add_write(&mut self.raft, at, (write.number, write.answer));
         });
     }
 

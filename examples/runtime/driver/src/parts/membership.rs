@@ -83,7 +83,7 @@ impl Membership {
         let entry = ConfChangeV2 { changes: change.changes, context, ..ConfChangeV2::default() };
         let error = match raft.propose_conf_change(entry) {
             Ok(ConfChangeProposal::Appended { term, index }) => {
-                self.changes.add_write(LogPosition::new(term, index), change.answer);
+                self.changes.add_write(raft, LogPosition::new(term, index), change.answer);
                 (self.proposed_at, self.changed_tick) = (index, now);
                 return;
             }
@@ -303,7 +303,11 @@ mod tests {
             (Membership::unconfirmed, 1, AdminError::Unknown(UNCONFIRMED)),
         ] {
             let (mut part, (answer, mut outcome)) = (Membership::default(), oneshot::channel());
-            part.changes.add_write(LogPosition::new(Term::new(1), Index::new(5)), answer);
+            part.changes.add_write(
+                &mut crate::fixtures::core(),
+                LogPosition::new(Term::new(1), Index::new(5)),
+                answer,
+            );
             part.prune();
             assert!(part.is_waiting());
             event(&mut part, LogPosition::new(Term::new(term), Index::new(5)));
