@@ -9,6 +9,7 @@
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`is_fatal_for_sender`]: crate::StepError::is_fatal_for_sender
 //! [`is_fatal`]: crate::StepError::is_fatal
+//! [`max_inflight_messages`]: crate::Config::max_inflight_messages
 //! [`max_message_bytes`]: crate::Config::max_message_bytes
 //! [`max_uncommitted_bytes`]: crate::Config::max_uncommitted_bytes
 //! [`raft-core/tests/it/many_groups/hung_leader.rs`]: crate::guide#files-in-the-repository
