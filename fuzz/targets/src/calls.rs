@@ -107,6 +107,9 @@ fn change_config(dice: &mut Dice) -> Box<dyn FnOnce(&mut Config)> {
         13 => Box::new(move |config| config.max_apply_ahead = few),
         14 => Box::new(move |config| config.skip_commit_broadcast = flag),
         15 => Box::new(move |config| config.priority = any as i64),
+        16 if any.is_multiple_of(3) => {
+            Box::new(move |config| config.imitates = Some(if flag { Library::Etcd } else { Library::RaftRs }))
+        }
         16 => Box::new(move |config| config.batch_messages = flag),
         17 => Box::new(move |config| config.heartbeat_ticks = few),
         18 => Box::new(move |config| config.snapshot_retry_ticks = few),

@@ -1,7 +1,7 @@
 //! [Fuzzing]: super::fuzzing
 //! [Network]: super::network
 //! [its outcome]: super::network#writes-on-any-node
-//! [recognise a repeated command]: crate#outcome-of-a-proposal
+//! [recognise a repeated command]: crate#retries
 //! [the example `journal`]: crate::guide#files-in-the-repository
 //! [the loop]: crate#the-loop
 //!

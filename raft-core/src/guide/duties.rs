@@ -4,6 +4,7 @@
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
 //! [fuzzer]: super::fuzzing
 //! [safety rules]: super::safety_rules
+//! [sessions]: crate#retries
 //! [transport]: super::network
 //!
 #![doc = include_str!("../../guide/duties.md")]

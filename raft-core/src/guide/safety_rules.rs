@@ -5,6 +5,6 @@
 //! [fuzzer]: super::fuzzing
 //! [lease reads]: super::reads#leases
 //! [mixed cluster with etcd]: super::from_etcd#a-mixed-cluster-with-etcd
-//! [recognise the repetition]: crate#outcome-of-a-proposal
+//! [recognise the repetition]: crate#retries
 //!
 #![doc = include_str!("../../guide/safety_rules.md")]

@@ -30,7 +30,7 @@ use raft_proto::{Index, LogPosition, SnapshotMetadata, Term};
 use slog::{Logger, debug, info};
 
 use crate::fatal::{Fatal, admit_version};
-use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Profile, Sessions, Stopwatch};
+use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Profile, Sessions, Stopwatch, sessions};
 use crate::write::{Applied, WriteError};
 pub use any::{AnyMachine, NewMachine};
 pub(crate) use digest::DigestJob;
@@ -334,7 +334,7 @@ impl<M: Machine> Applier<M> {
             return Ok(SnapshotJob { metadata, book, write: Box::new(|_| Ok(())) });
         }
         let state = M::freeze_state(&mut self.machine.write()).map_err(Fatal::machine("take a snapshot"))?;
-        let Some(sessions) = self.sessions.freeze() else {
+        let Some(sessions) = sessions::freeze(&self.sessions) else {
             return Ok(SnapshotJob { metadata, book, write: state });
         };
         let book = AddressBook { layout: Layout::SessionsAndState, ..book };
@@ -343,7 +343,7 @@ impl<M: Machine> Applier<M> {
 
     fn install(&mut self, snapshot: &mut StoredSnapshot<dyn Read>) -> io::Result<()> {
         let position = position(&snapshot.metadata);
-        self.sessions = Sessions::read_before(snapshot.book.layout, &mut snapshot.state)?;
+        self.sessions = sessions::read_before(snapshot.book.layout, &mut snapshot.state)?;
         M::replace_state(&self.machine.machine, &mut snapshot.state)?;
         if M::IS_ON_DISK && self.load_records()?.map(|found| found.position) != Some(position) {
             return Err(io::Error::other("`snapshot` and `install` must include the records of that moment"));
@@ -356,7 +356,7 @@ impl<M: Machine> Applier<M> {
     fn load_records(&mut self) -> io::Result<Option<Bookmark>> {
         let records = M::stored_records(&mut self.machine.write())?;
         let found = Bookmark::find(&records).map_err(io::Error::other)?;
-        self.sessions = Sessions::from_records(&records)?;
+        self.sessions = sessions::from_records(records)?;
         self.bookmark.position = found.map_or(LogPosition::ZERO, |found| found.position);
         self.is_foreign = found.is_some_and(|found| found != self.bookmark);
         Ok(found)

@@ -5,15 +5,18 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_core::sessions::envelope::Envelope;
+use raft_core::sessions::{Expiry, Outcome, Record, Sessions};
 use raft_proto::{Index, LogPosition};
 
 use super::codec::Codec;
-use super::envelope::Envelope;
-use super::record::{Bookmark, Record};
-use super::sessions::{Seen, Sessions};
+use super::record::Bookmark;
 use super::stopwatch::Stopwatch;
 use crate::answer::Answer;
 use crate::write::WriteError;
+
+const FORGOTTEN: &str = "the write may have been applied, because the group has forgotten clients \
+                         that wrote since it was first sent: raise `remembered_clients`";
 
 /// A committed command.
 pub(crate) struct Command {
@@ -74,7 +77,8 @@ impl<'a, T> Batch<'a, T> {
     }
 
     /// Calls `apply` for each command and its index, in order, except for those that repeat an earlier
-    /// `write_once`. Returns the records to store in the same transaction.
+    /// `write_once`. Returns the records to store in the same transaction. The one with the key 0 says up to
+    /// which index the machine has applied the log, and whose log that is.
     ///
     /// The callers get the outputs after [`DurableMachine::apply`](crate::DurableMachine::apply) has
     /// returned.
@@ -96,9 +100,7 @@ impl<'a, T> Batch<'a, T> {
         apply: impl FnMut(Index, &Bytes) -> Result<T, E>,
     ) -> Result<(), E> {
         self.bookmark = None;
-        self.each(apply)?;
-        self.sessions.forget_changes();
-        Ok(())
+        self.each(apply)
     }
 
     fn each<E>(&mut self, mut apply: impl FnMut(Index, &Bytes) -> Result<T, E>) -> Result<(), E> {
@@ -110,22 +112,23 @@ impl<'a, T> Batch<'a, T> {
                 self.commands = &self.commands[..done];
                 break;
             }
-            let once = self.codec.as_ref().and_then(|codec| Some((codec, Envelope::open(bytes)?)));
-            let Some((codec, (envelope, command))) = once else {
+            let Some(codec) = self.codec.as_ref().filter(|_| Envelope::open(bytes).is_some()) else {
                 self.outputs.push(Ok(apply(*index, bytes)?));
                 continue;
             };
-            self.outputs.push(match self.sessions.look_up(envelope, &command) {
-                Seen::New => {
-                    let output = apply(*index, &command)?;
-                    self.sessions.note(envelope, &command, *index, (codec.encode)(&output));
-                    Ok(output)
+            let mut applied = None;
+            let outcome = self.sessions.try_apply_with_any_since(*index, bytes, |command| {
+                apply(*index, command).map(|output| (codec.encode)(applied.insert(output)))
+            })?;
+            self.outputs.push(match outcome {
+                Outcome::Applied(output) | Outcome::Repeated(output) => {
+                    applied.or_else(|| (codec.decode)(&output)).ok_or(WriteError::Expired(
+                        "the write was applied before, but its output can't be decoded",
+                    ))
                 }
-                Seen::Repeated(output) => (codec.decode)(output).ok_or(WriteError::Expired(
-                    "the write was applied before, but its output can't be decoded",
-                )),
-                Seen::Reused => Err(WriteError::IdReused),
-                Seen::Expired(why) => Err(WriteError::Expired(why)),
+                Outcome::Reused => Err(WriteError::IdReused),
+                Outcome::Expired(Expiry::Forgotten) => Err(WriteError::Expired(FORGOTTEN)),
+                Outcome::Expired(why) => Err(WriteError::Expired(why.as_str())),
             });
         }
         self.spent += self.stopwatch.elapsed(self.commands.len()) - start;

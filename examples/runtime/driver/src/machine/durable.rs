@@ -4,11 +4,11 @@ use std::io::{self, Read};
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use raft_core::sessions::Record;
 
 use super::batch::Batch;
 use super::codec::Codec;
 use super::in_memory::WriteSnapshot;
-use super::record::Record;
 
 /// A state machine that keeps its state on disk, such as a database. Start it with [`OnDisk`].
 ///

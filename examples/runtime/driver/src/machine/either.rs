@@ -4,12 +4,12 @@ use std::io::{self, Read};
 use std::sync::{PoisonError, RwLock, TryLockError};
 
 use bytes::Bytes;
+use raft_core::sessions::Record;
 
 use super::batch::Batch;
 use super::codec::Codec;
 use super::durable::{DurableMachine, OnDisk};
 use super::in_memory::{StateMachine, WriteSnapshot};
-use super::record::Record;
 use crate::fatal::Fatal;
 
 mod sealed {

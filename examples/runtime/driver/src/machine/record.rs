@@ -1,22 +1,9 @@
-//! The records that a state machine on disk stores for its node.
+//! The record in which a state machine on disk stores its position.
 
 use bytes::{Buf, BufMut};
+use raft_core::sessions::Record;
 use raft_disk::{GroupId, Uid};
 use raft_proto::LogPosition;
-
-/// A value that a [`DurableMachine`](crate::DurableMachine) stores for its node, in the same transaction as
-/// a batch of commands. It replaces an earlier record with the same key.
-///
-/// One record says up to which index the machine has applied the log, and whose log that is. If you use
-/// `Host::write_once`, there is one more for each client that the group remembers, and one with the key
-/// 2³¹ − 1 for their limit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
-    /// The key.
-    pub key: u32,
-    /// The value. Store it unchanged.
-    pub value: Vec<u8>,
-}
 
 /// The last entry that a state machine has applied, and the log that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::ProposeError;
+use raft_core::sessions::DEFAULT_CLIENTS;
 use raft_proto::Term;
 
 use super::attempt::{Attempt, Claim};
@@ -22,7 +23,7 @@ use super::condition::{Condition, Step};
 use super::write_policy::WritePolicy;
 use crate::answer::AnyWrite;
 use crate::applier::Shared;
-use crate::machine::{CLIENTS, Envelope, Machine, RequestId, Stamp, WriteKey};
+use crate::machine::Machine;
 use crate::write::{MAX_COMMAND, WriteError};
 
 /// The time after which an attempt begins to watch for the loss of its leader. Most have ended by then.
@@ -182,7 +183,7 @@ impl WriteAttempts {
         if self.command.len() > MAX_COMMAND {
             return Err(WriteError::TooLarge { bytes: self.command.len(), limit: MAX_COMMAND });
         }
-        let WritePolicy { id: Some(RequestId { client, serial, since }), clients, .. } = self.policy else {
+        let WritePolicy { id: Some(id), clients, .. } = self.policy else {
             return Ok(self.command.clone());
         };
         let refuse = |why: &str| Err(WriteError::Refused(why.to_owned()));
@@ -195,8 +196,7 @@ impl WriteAttempts {
         } else if !machine.has_stamps() {
             return refuse("`write_once` works only once the upgrade of all members is complete");
         }
-        let stamp = Stamp { since, clients: clients.unwrap_or(CLIENTS as u32) };
-        Ok(Envelope { id: WriteKey { client, serial }, stamp: Some(stamp) }.wrap(&self.command))
+        Ok(id.wrap_with_clients(clients.unwrap_or(DEFAULT_CLIENTS), &self.command))
     }
 
     #[inline]

@@ -227,7 +227,7 @@ impl<'a> Cluster<'a> {
             match machine::Envelope::open(command).filter(|_| self.subject.profile().has_codec) {
                 Some((envelope, inner)) => {
                     self.note(format_args!("write {number} on {at}: {inner:?}, {:?}", envelope.id));
-                    let machine::WriteKey { client, serial } = envelope.id;
+                    let raft_core::sessions::envelope::WriteKey { client, serial } = envelope.id;
                     let since = envelope.stamp.map(|stamp| stamp.since).unwrap_or_default();
                     (inner, policy.id(machine::RequestId { client, serial, since }))
                 }

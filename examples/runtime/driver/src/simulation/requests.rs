@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::ReadMode;
+use raft_core::sessions::envelope::{Envelope, Stamp, WriteKey};
 use raft_proto::Index;
 use raft_sim::choices::Choices;
 
@@ -14,7 +15,6 @@ use super::operator::Operator;
 use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
-use crate::machine::{Envelope, Stamp, WriteKey};
 use crate::node::{Input, WritePolicy};
 use crate::write::WriteError;
 

@@ -15,7 +15,7 @@ fn write(policy: WritePolicy) -> WriteAttempts {
 }
 
 fn once() -> WriteAttempts {
-    write(WritePolicy::new().id(RequestId { client: 1, serial: 1, since: Index::ZERO }))
+    write(WritePolicy::new().id(crate::RequestId { client: 1, serial: 1, since: Index::ZERO }))
 }
 
 #[test]
