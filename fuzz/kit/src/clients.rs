@@ -222,7 +222,7 @@ impl Clients {
             };
             let value = guarded(|| {
                 let mut state = newest.clone();
-                L::apply(&mut state, command);
+                L::apply_at(&mut state, history.committed().next(), command);
                 Ok(L::query(&state))
             })?;
             require!(

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use raft_core::{ConfChangeV2, ConfState, Message, RawNode, SnapshotMetadata, Storage};
+use raft_core::{ConfChangeV2, ConfState, Index, Message, RawNode, SnapshotMetadata, Storage};
 
 use crate::io::Io;
 use crate::parts::Command;
@@ -16,7 +16,7 @@ use crate::parts::Command;
 /// numbers but those of its [`Io`]. The kit runs its [threads](EventLoop::background).
 ///
 /// Return the errors of the core as they are, or as the [source](Error::source) of yours, because their types
-/// help to name a duty.
+/// help to name a duty. If your errors are `Box<dyn Error + Send + Sync>`, convert them with [`boxed`].
 pub trait EventLoop: Sized {
     /// The node's storage.
     type Storage: Storage;
@@ -90,7 +90,16 @@ pub trait EventLoop: Sized {
     fn command(command: Command) -> Bytes;
 
     /// Applies a command to a state. The kit computes the expected state at each index with it.
-    fn apply(state: &mut Self::State, command: &Bytes);
+    /// Implement this or [`apply_at`](EventLoop::apply_at).
+    fn apply(_state: &mut Self::State, _command: &Bytes) {
+        panic!("implement `EventLoop::apply`, or `apply_at`")
+    }
+
+    /// Like [`apply`](EventLoop::apply), for a state that depends on the index of the entry, as a table of
+    /// `raft_core::sessions` does.
+    fn apply_at(state: &mut Self::State, _index: Index, command: &Bytes) {
+        Self::apply(state, command);
+    }
 
     /// Returns the [value](crate::Reply::Value) with which the loop replies to a read in this state.
     fn query(state: &Self::State) -> String;
@@ -129,6 +138,12 @@ pub trait EventLoop: Sized {
     fn empty_snapshot(_metadata: &SnapshotMetadata) -> Option<Bytes> {
         None
     }
+}
+
+/// Converts an error that is `Send` for an [`EventLoop`], as in `server.work().map_err(boxed)`. The operator `?`
+/// can't do that for a `Box<dyn Error + Send + Sync>`. The kit still recognises the error's type.
+pub fn boxed(error: impl Into<Box<dyn Error + Send + Sync>>) -> Box<dyn Error> {
+    error.into()
 }
 
 /// An input of an [`EventLoop`]. Ignore variants that you don't know.

@@ -134,8 +134,8 @@ impl<L: EventLoop> History<L> {
 
     fn apply(&mut self, state: &mut L::State, command: Bytes, index: Index) -> Verdict {
         let (before, mut twin) = (state.clone(), state.clone());
-        L::apply(state, &command);
-        L::apply(&mut twin, &command);
+        L::apply_at(state, index, &command);
+        L::apply_at(&mut twin, index, &command);
         if *state != twin {
             let what = format!("commits {command:?}, which leads from one state to two different ones");
             let states = difference([("first", state), ("second", &twin)]);

@@ -138,7 +138,7 @@ pub use duty::Duty;
 pub use episodes::mutate;
 #[cfg(feature = "proptest")]
 pub use episodes::plans;
-pub use event_loop::{EventLoop, Input};
+pub use event_loop::{EventLoop, Input, boxed};
 pub use file::File;
 pub use finding::Finding;
 #[doc(hidden)]

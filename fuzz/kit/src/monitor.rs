@@ -4,7 +4,9 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_core::{Body, HardState, Index, LogPosition, Message, NodeId, RawNode, Storage, StorageError};
+use raft_core::{
+    Body, HardState, Index, LogPosition, Message, NodeId, PeerState, RawNode, Storage, StorageError,
+};
 
 use crate::clients::Clients;
 use crate::contents::Loss;
@@ -21,6 +23,9 @@ use crate::recorder::Effect;
 use crate::restart::Identity;
 use crate::turn::{Turn, files_after};
 use crate::view::{View, is_own};
+
+/// The number of election timeouts in which a repaired cluster must recover.
+pub(crate) const RECOVERY_TIMEOUTS: u32 = 100;
 
 /// Crashes are tried in every unusual turn, and in one of this many others.
 const SAMPLED_TURNS: u32 = 8;
@@ -122,6 +127,9 @@ impl Monitor {
             self.check_changes(program, record, shared)?;
         }
         self.is_starting = false;
+        if record.is_idle && needs_snapshot_reports(program.node()) {
+            check_reports(program.node(), &shared.transfers)?;
+        }
         Ok(())
     }
 
@@ -275,6 +283,29 @@ pub(crate) fn check_output<L: EventLoop>(
             }
             Effect::Disk(..) => {}
         }
+    }
+    Ok(())
+}
+
+/// Returns whether a lost snapshot would outlast the recovery of a cluster, unless the loop reports its end.
+pub(crate) fn needs_snapshot_reports<S: Storage>(node: &RawNode<S>) -> bool {
+    let config = node.inspect().config();
+    config.snapshot_retry_ticks >= config.election_ticks.saturating_mul(RECOVERY_TIMEOUTS)
+}
+
+/// Checks that an idle leader knows of the end of each stream that it has sent.
+fn check_reports<S: Storage>(node: &RawNode<S>, transfers: &[(Message, Bytes)]) -> Verdict {
+    for (message, _) in transfers.iter().filter(|(it, _)| (it.from, it.term) == (node.id(), node.term())) {
+        let Body::InstallSnapshot(install) = &message.body else { continue };
+        let in_flight = PeerState::Snapshot { pending: install.snapshot.metadata.index };
+        require!(
+            node.inspect().peer(message.to).is_none_or(|peer| peer.state != in_flight),
+            Duty::ReportSnapshot,
+            "has sent node {} a stream, and hasn't reported its end. If the stream is lost, the leader waits \
+             for {} ticks",
+            message.to,
+            node.inspect().config().snapshot_retry_ticks
+        );
     }
     Ok(())
 }

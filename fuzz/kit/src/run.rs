@@ -15,15 +15,12 @@ use crate::high_start;
 use crate::history::History;
 use crate::io::initial_voters;
 use crate::members::{Members, Set};
-use crate::monitor::Shared;
+use crate::monitor::{RECOVERY_TIMEOUTS, Shared, needs_snapshot_reports};
 use crate::parts::Salt;
 use crate::plan::{Action, NODES, Plan, Step, Target};
 use crate::process::{Fault, Machine, Process};
 use crate::recorder::DiskFault;
 use crate::restart::Identity;
-
-/// The number of election timeouts in which a repaired cluster must recover.
-const RECOVERY_TIMEOUTS: u32 = 100;
 
 /// The number of inputs in a turn of a busy node.
 const BATCH: usize = 6;
@@ -379,6 +376,9 @@ impl<L: EventLoop> Run<L> {
                     reason: Inconsistency::SnapshotConfState | Inconsistency::SnapshotOfOtherMembers,
                 } => Duty::StoreMembers,
                 WhyPaused::SnapshotNeeded { .. } | WhyPaused::SnapshotRefused { .. } => Duty::ProvideSnapshot,
+                WhyPaused::SnapshotOnItsWay { .. } if needs_snapshot_reports(leader.node()) => {
+                    Duty::ReportSnapshot
+                }
                 WhyPaused::EntriesUnreadable { .. } => Duty::StorageContract,
                 _ => continue,
             };

@@ -146,6 +146,8 @@ impl<L: EventLoop> Turn<'_, L> {
         };
         let duty = match neglect.cause {
             _ if self.has_inherited_changes => Duty::SyncAtStart,
+            Cause::NotRestored => Duty::RestoreAtStart,
+            Cause::Core if neglect.duty == Some(Duty::CompactSafely) => Duty::CompactSafely,
             Cause::StateBehind if !self.has_received_snapshot && !is_replacing => Duty::CompactSafely,
             Cause::StateAhead if !is_replacing => Duty::ApplyAfterWrite,
             Cause::Check | Cause::Core if is_mixed && !self.has_received_snapshot => Duty::ApplyAtomically,
@@ -293,6 +295,7 @@ impl<L: EventLoop> Turn<'_, L> {
         let was_complete =
             |at| self.restart(at, Loss::Nothing).and_then(|it| it.equals(self.after, Index::ZERO)).is_ok();
         let duty = match (neglect.cause, neglect.duty) {
+            (Cause::NotRestored, _) => Duty::RestoreAtStart,
             _ if self.files_before.any(Contents::has_torn_append)
                 && self.files(moment).any(Contents::has_torn_append)
                 && self.after.last != self.before.last =>
@@ -306,6 +309,8 @@ impl<L: EventLoop> Turn<'_, L> {
                 Duty::StoreMembers
             }
             (_, Some(Duty::RestoreAtStart)) => Duty::ApplyAtomically,
+            // The state is right, but its members are right only once the compaction has stored them.
+            (_, Some(Duty::StoreMembers)) if self.has_compacted() => Duty::StoreMembers,
             (_, Some(Duty::StoreMembers)) if self.has_queued => Duty::ApplyAtomically,
             _ if self.has_compacted() && (0..moment).any(was_complete) => Duty::CompactSafely,
             (_, Some(Duty::StoreMembers)) if self.after.applied > self.before.applied => {

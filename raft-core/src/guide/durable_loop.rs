@@ -1,5 +1,6 @@
 //! [Fuzzing]: super::fuzzing
 //! [Network]: super::network
+//! [in a database]: crate::guide::durable_state
 //! [its outcome]: super::network#writes-on-any-node
 //! [recognise a repeated command]: crate#retries
 //! [the example `journal`]: crate::guide#files-in-the-repository

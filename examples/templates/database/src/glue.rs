@@ -3,7 +3,7 @@
 use std::{error::Error, ops::Range};
 
 use raft_core::{Bytes, ConfState, Config, Message, RawNode, SnapshotMetadata};
-use raft_kit::{Command, EventLoop, Input, Io, Store};
+use raft_kit::{Command, EventLoop, Input, Io, Store, boxed};
 
 use crate::database::{Batch, Database, Result};
 use crate::machine::{self, COUNT, Rows};
@@ -69,12 +69,12 @@ impl<D: Open> EventLoop for Simulated<D> {
             // A short log, so that each run has snapshots.
             Server::start(config, 3, database, Lent(io))
         });
-        server.map(Simulated).map_err(|error| error as _)
+        server.map(Simulated).map_err(boxed)
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
         match input {
             Input::Tick => self.0.node.tick(),
-            Input::Message(message) => return self.0.step(message).map_err(|error| error as _),
+            Input::Message(message) => return self.0.step(message).map_err(boxed),
             Input::Write(request, command) => self.0.write(request, &command),
             Input::Read(request) => self.0.read(request),
             Input::Change(change) => _ = self.0.node.propose_conf_change(change),
@@ -82,7 +82,7 @@ impl<D: Open> EventLoop for Simulated<D> {
         }
         Ok(())
     }
-    fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work().map_err(|error| error as _) }
+    fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work().map_err(boxed) }
     fn node(&self) -> &RawNode<Tables<D>> { &self.0.node }
     fn state(&self) -> Rows { self.0.node.storage().rows().unwrap() }
     fn command(write: Command) -> Bytes { machine::command(write.client.into(), write.sequence.into()) }

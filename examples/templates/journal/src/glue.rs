@@ -5,10 +5,12 @@ use std::io::{Cursor, Read};
 
 use raft_core::{Bytes, ConfState, Config, RawNode, SnapshotMetadata, SnapshotStatus};
 use raft_disk::{DiskStorage, Options, Outgoing, SnapshotStream};
-use raft_kit::{Command, EventLoop, Io, Reply};
+use raft_kit::{Command, EventLoop, Io, Reply, boxed};
 
-use super::server::{Input, Output, Result, Save, Server};
+use super::server::{Input, Output, Save, Server};
 use super::state::Journal;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 pub struct Simulated {
     server: Server,
@@ -31,18 +33,21 @@ impl EventLoop for Simulated {
             DiskStorage::bootstrap_simulated(&io, ConfState::of_voters(io.initial_voters()))?;
         }
         let mut disk = DiskStorage::simulated(&io, Options::default())?;
-        // Some nodes send their snapshots in messages, as during an upgrade.
-        disk.set_streaming(io.seed() % 3 != 1);
         let mut config = Config::new(io.id(), io.seed());
+        // The other nodes send their snapshots in messages, as during an upgrade.
+        if io.seed() % 3 != 1 {
+            disk.set_streaming(true);
+            config.snapshot_retry_ticks = 36_000;
+        }
         config.commit_on_followers = io.seed().is_multiple_of(2);
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
-        let server = Server::start(config, disk, Journal::new(Cursor::new(Vec::new())), 8)?;
+        let server = Server::start(config, disk, Journal::new(Cursor::new(Vec::new())), 8).map_err(boxed)?;
         Ok(Simulated { server, io, save: None, streams: VecDeque::new(), results: Vec::new() })
     }
 
     fn handle(&mut self, input: raft_kit::Input) -> Result<()> {
-        self.server.handle(match input {
+        let input = match input {
             raft_kit::Input::Tick => Input::Tick,
             raft_kit::Input::Message(message) => Input::Message(message),
             raft_kit::Input::File(_, stream) => match self.node().storage().inbox().receive(&stream[..]) {
@@ -54,13 +59,14 @@ impl EventLoop for Simulated {
             // The kit has no request 0, so it ignores the reply.
             raft_kit::Input::Change(change) => Input::Change(0, change),
             _ => return Ok(()),
-        })
+        };
+        self.server.handle(input).map_err(boxed)
     }
 
     fn work(&mut self) -> Result<()> {
         let Simulated { server, io, save, streams, results } = self;
-        results.drain(..).try_for_each(|result| server.handle(result))?;
-        server.work(|output| match output {
+        results.drain(..).try_for_each(|result| server.handle(result)).map_err(boxed)?;
+        let dispatch = |output| match output {
             Output::Send(Outgoing::Message(message)) => io.send(message),
             Output::Send(Outgoing::Stream(stream)) => streams.push_back(stream),
             Output::Save(next) => *save = Some(next),
@@ -69,7 +75,8 @@ impl EventLoop for Simulated {
             Output::Failed(request) => io.reply(request, Reply::Failed),
             Output::Unknown(request) => io.reply(request, Reply::Unknown),
             Output::Alarm(_) => {}
-        })
+        };
+        server.work(dispatch).map_err(boxed)
     }
 
     fn background(&mut self, thread: usize) -> Result<bool> {

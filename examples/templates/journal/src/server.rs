@@ -9,7 +9,7 @@ use raft_disk::{DiskStorage, Outgoing};
 
 use super::state::Journal;
 
-pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// An event for the node. Each request has a number for its reply.
 pub enum Input {
