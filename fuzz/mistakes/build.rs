@@ -18,6 +18,7 @@ const LOOPS: &[(&str, &str, &[&str])] = &[
         &["src/database", "src/machine", "src/server", "src/tables", GLUE],
     ),
     ("journal", "../../examples/templates/journal/src", &["state", "server", "glue"]),
+    ("durable_state", "tests/it/durable_state", &["state", "server"]),
     ("pipeline", "src", &["pipeline"]),
 ];
 

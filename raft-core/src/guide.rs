@@ -1,4 +1,5 @@
 //! [A durable loop]: crate::guide::durable_loop
+//! [A state in a database]: crate::guide::durable_state
 //! [Checklist]: crate::guide::duties
 //! [Coming from etcd]: crate::guide::from_etcd
 //! [Coming from raft-rs]: crate::guide::from_raft_rs
@@ -27,6 +28,9 @@
 #[cfg(not(doctest))]
 #[allow(rustdoc::invalid_rust_codeblocks, reason = "an `impl` spans several blocks")]
 pub mod durable_loop;
+// Its block needs raft-disk. `tests/it/guide.rs` compares it with the tested file.
+#[cfg(not(doctest))]
+pub mod durable_state;
 pub mod duties;
 // Its blocks are the parts of `examples/four.rs`. `tests/it/guide.rs` compares them.
 #[cfg(not(doctest))]

@@ -27,6 +27,16 @@ fn the_durable_loop_is_the_example_journal() {
 }
 
 #[test]
+fn the_state_in_a_database_is_the_tested_one() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/mistakes/tests/it/durable_state/state.rs");
+    let code = fs::read_to_string(file).unwrap();
+    assert_eq!(
+        code_blocks(include_str!("../../guide/durable_state.md")),
+        [code.split_once("\n\n").unwrap().1]
+    );
+}
+
+#[test]
 fn the_recipes_are_the_tested_ones() {
     let chapters =
         [include_str!("../../guide/many_groups.md"), include_str!("../../guide/membership.md")].concat();

@@ -16,15 +16,18 @@ use crate::stream::{Outgoing, SnapshotInbox};
 
 /// The most entries that a compaction keeps for a follower that lags.
 const MAX_LAG: u64 = 1_000_000;
+/// The attachment of a snapshot file that has a position and members, but no state.
+const CHECKPOINT: Bytes = Bytes::from_static(b"checkpoint");
 
 /// A durable [`Storage`] for a bare [`RawNode`]: a write-ahead log and snapshots in one directory.
 ///
 /// Use it for a loop that waits for its writes. By default, [`Snapshot::data`] is your encoded state, so
 /// snapshots travel in ordinary messages. If the state is too large for a message or for memory,
 /// [stream them](DiskStorage::set_streaming). To write the log in the background or run many groups, use the
-/// handles of a [`Disk`] instead.
+/// handles of a [`Disk`] instead. If your state is in a database, compact the log with
+/// [`checkpoint`](DiskStorage::checkpoint), which copies nothing.
 ///
-/// The example `journal` of raft-driver is a complete loop, with a fuzz test. These are its calls:
+/// The template `journal` is a complete loop, with a fuzz test. These are its calls:
 ///
 /// ```
 /// use std::io::Write;
@@ -162,14 +165,14 @@ impl DiskStorage {
         SnapshotInbox(self.disk.snapshots.clone())
     }
 
-    /// Returns the position and the members of the latest snapshot, or the default value. If you restore your
-    /// state from that snapshot, pass this to [`NodeBuilder::applied`](raft_core::NodeBuilder::applied). A
-    /// durable state passes its own.
+    /// Returns the position and the members of the latest snapshot or checkpoint, or the default value. If you
+    /// restore your state from that snapshot, pass this to
+    /// [`NodeBuilder::applied`](raft_core::NodeBuilder::applied). **A durable state passes its own instead.**
     pub fn snapshot_metadata(&self) -> SnapshotMetadata {
         self.disk.reader.latest_snapshot().map(|it| it.metadata).unwrap_or_default()
     }
 
-    /// Returns the index of the latest snapshot, or zero.
+    /// Returns the index of the latest snapshot or checkpoint, or zero.
     pub fn snapshot_index(&self) -> Index {
         self.disk.reader.snapshot_index()
     }
@@ -178,8 +181,10 @@ impl DiskStorage {
     /// start, or from [`open_snapshot`](DiskStorage::open_snapshot).
     ///
     /// # Errors
-    /// Returns a [`DiskError`] if the file is damaged or can't be read.
+    /// Returns [`DiskError::OnlyCheckpoint`] if a checkpoint has replaced it, and another [`DiskError`] if the
+    /// file is damaged or can't be read.
     pub fn read_snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
+        self.refuse_checkpoint()?;
         let snapshot = self.disk.reader.latest_snapshot().map(|stored| self.load(&stored)).transpose()?;
         self.is_unopened.store(false, Ordering::Relaxed);
         Ok(snapshot)
@@ -192,13 +197,15 @@ impl DiskStorage {
     /// bytes, and fails at damage.
     ///
     /// # Errors
-    /// Returns [`DiskError::NotLatestSnapshot`] if the latest snapshot has another index, and another
-    /// [`DiskError`] if the file is damaged or can't be read.
+    /// Returns [`DiskError::NotLatestSnapshot`] if the latest snapshot has another index,
+    /// [`DiskError::OnlyCheckpoint`] if it is a checkpoint, and another [`DiskError`] if the file is damaged or
+    /// can't be read.
     pub fn open_snapshot(&self, index: Index) -> Result<Option<SnapshotState>, DiskError> {
         let latest = self.snapshot_index();
         if index != latest {
             return Err(DiskError::NotLatestSnapshot { index, latest });
         }
+        self.refuse_checkpoint()?;
         let Some(stored) = self.disk.reader.latest_snapshot() else { return Ok(None) };
         let state = SnapshotDescriptor::of(&stored).and_then(|file| self.disk.snapshots.open(&file));
         let state = state.map_err(|error| self.disk.snapshots.explain(&stored, error))?;
@@ -290,6 +297,48 @@ impl DiskStorage {
         Ok(disk.reader.latest_snapshot().as_ref() == Some(snapshot))
     }
 
+    /// Compacts the log without copying the state, for a state machine that is durable by itself.
+    /// **Sync the state first**, and pass the index and the members that it has stored. Call this every few
+    /// thousand entries, and take a snapshot only when a `Ready` sets `snapshot_needed`.
+    /// `raft_core::guide::durable_state` has the code.
+    ///
+    /// The checkpoint replaces the latest snapshot, and is never sent to a peer. The log retains the same
+    /// entries as after [`finish_snapshot`](DiskStorage::finish_snapshot).
+    ///
+    /// Returns false, and changes nothing, if the node hasn't acknowledged that index, if the latest snapshot
+    /// is as far, while this node awaits a snapshot, and while a follower still needs the latest snapshot or a
+    /// new one. A later checkpoint makes up for it.
+    ///
+    /// Version 0.2.0 takes a checkpoint for a damaged snapshot, so take a full one before you roll back.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the disk fails or is full. Stop the node then.
+    pub fn checkpoint(node: &mut RawNode<DiskStorage>, synced: SnapshotMetadata) -> Result<bool, DiskError> {
+        let (index, inspect, storage) = (synced.index, node.inspect(), node.storage());
+        // The limit stays low for a follower whose snapshot is being written or sent, which a checkpoint
+        // would overtake.
+        let frees_entries =
+            inspect.compaction_index(index, MAX_LAG).is_some_and(|limit| limit > storage.snapshot_index());
+        let is_due = frees_entries && index <= node.applied_index() && !awaits_snapshot(node);
+        let Some(term) = inspect.term_at(index).filter(|_| is_due) else { return Ok(false) };
+        let snapshots = &storage.disk.snapshots;
+        let file = snapshots.create(SnapshotMetadata { term, ..synced }, CHECKPOINT);
+        let file = file.and_then(SnapshotWriter::finish_without_state);
+        let checkpoint = file.map_err(|error| snapshots.unwritten(error))?;
+        DiskStorage::finish_snapshot(node, &checkpoint)
+    }
+
+    /// Fails if the latest snapshot is a checkpoint. The caller's own read reports a file that can't be opened.
+    fn refuse_checkpoint(&self) -> Result<(), DiskError> {
+        let file = self.disk.reader.latest_snapshot().and_then(|it| SnapshotDescriptor::of(&it).ok());
+        match file.and_then(|file| self.disk.snapshots.open(&file).ok()) {
+            Some(it) if *it.attachment() == CHECKPOINT => {
+                Err(DiskError::OnlyCheckpoint { index: it.metadata().index })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Returns a leader's snapshot with the descriptor of its file. Writes the file unless it was streamed.
     fn store(&self, received: &Snapshot) -> Result<Snapshot, DiskError> {
         match SnapshotDescriptor::of(received) {
@@ -355,9 +404,11 @@ impl Storage for DiskStorage {
         Storage::entries(&self.disk.reader, range, max_bytes)
     }
 
-    /// Returns the latest snapshot. A damaged one counts as unavailable, so that the loop takes another.
+    /// Returns the latest snapshot. A checkpoint or a damaged file counts as unavailable, so that the loop takes
+    /// a new one.
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
         let stored = self.disk.reader.snapshot(at_least, to)?;
+        self.refuse_checkpoint().map_err(|_| StorageError::SnapshotTemporarilyUnavailable)?;
         if self.is_streaming {
             let is_intact = !self.disk.snapshots.is_damaged(&stored);
             return is_intact.then_some(stored).ok_or(StorageError::SnapshotTemporarilyUnavailable);

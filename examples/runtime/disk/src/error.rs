@@ -155,6 +155,12 @@ pub enum DiskError {
         /// The index of the snapshot.
         index: Index,
     },
+    /// The state machine needs the state at a [checkpoint](crate::DiskStorage::checkpoint), which has none. So
+    /// it has lost data that it had synced.
+    OnlyCheckpoint {
+        /// The index of the checkpoint.
+        index: Index,
+    },
     /// An earlier write failed, so the state on disk is unknown until the directory is opened again. No more
     /// writes are accepted.
     Failed,
@@ -389,6 +395,11 @@ impl fmt::Display for DiskError {
                 "the streamed snapshot at index {index} arrived without its file: the sender must pass its \
                  messages through `DiskStorage::outgoing`, and the receiver its streams to `inbox`"
             ),
+            DiskError::OnlyCheckpoint { index } => write!(
+                f,
+                "the checkpoint at index {index} holds no state, so the state machine must be at least that \
+                 far: if it has lost data, delete it and this directory, and start as after a lost disk"
+            ),
             DiskError::SnapshotNotOpened { index } => write!(
                 f,
                 "the streamed snapshot at index {index} was never opened: its `data` only names a file, so \
@@ -470,6 +481,8 @@ impl std::error::Error for DiskError {
             }
             #[cfg(feature = "simulation")]
             DiskError::SnapshotNotOpened { .. } => Some(&raft_kit::Duty::RestoreSnapshot),
+            #[cfg(feature = "simulation")]
+            DiskError::OnlyCheckpoint { .. } => Some(&raft_kit::Duty::CompactSafely),
             #[cfg(feature = "simulation")]
             DiskError::NotLatestSnapshot { .. } => Some(&raft_kit::Duty::StoreSnapshot),
             #[cfg(feature = "simulation")]

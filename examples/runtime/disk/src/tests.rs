@@ -3,6 +3,7 @@
 
 mod blocking;
 mod bootstrap;
+mod checkpoints;
 mod crash;
 mod damage;
 mod faults;

@@ -1,6 +1,7 @@
 //! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
 
 mod directories;
+mod durable_state;
 mod fetching;
 mod forwarding;
 #[path = "../../src/pipeline.rs"]

@@ -9,6 +9,8 @@
 //!
 //! Numbers are little-endian. Each digest (XXH3) is seeded with the number of its part, which detects parts
 //! in the wrong order. The descriptor has the digest of the whole file.
+//!
+//! A checkpoint of `DiskStorage` ends after the attachment, and its descriptor has the inverted digest.
 
 use std::fmt;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -87,6 +89,16 @@ impl SnapshotWriter {
     /// Returns an error if the file can't be written, or if an earlier write has failed.
     pub fn finish(mut self) -> Result<Snapshot, SnapshotError> {
         let descriptor = self.put_end()?;
+        self.unfinished.finish(&descriptor)?;
+        Ok(Snapshot { metadata: self.metadata, data: descriptor.encode() })
+    }
+
+    /// Like [`finish`](SnapshotWriter::finish), but the file ends after its header, and the descriptor's digest
+    /// doesn't match. So no version can read a state from it, or pass it to a peer.
+    pub(crate) fn finish_without_state(mut self) -> Result<Snapshot, SnapshotError> {
+        self.file.flush()?;
+        let SnapshotMetadata { index, term, .. } = self.metadata;
+        let descriptor = SnapshotDescriptor { index, term, size: self.size, digest: !self.hasher.digest() };
         self.unfinished.finish(&descriptor)?;
         Ok(Snapshot { metadata: self.metadata, data: descriptor.encode() })
     }
