@@ -105,8 +105,8 @@ fn released_directory(dir: &Path) -> Counter {
     counter
 }
 
-/// Starts from the snapshot, with a counter that is restored from it, or that skips the commands which it has.
-/// Ends with a checkpoint.
+/// Starts from the snapshot, with a counter that is restored from it, or that skips the commands which it
+/// has. Ends with a checkpoint.
 fn upgrade(dir: &Path, stored: Counter, restores: bool) -> Counter {
     use new::*;
     let disk = open(dir, 1);

@@ -73,10 +73,11 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// [on any node](crate::guide::network#writes-on-any-node).
 ///
 /// No request waits forever. It ends once the node has caught up with a leader, even if the cluster is idle.
-/// If the node is partitioned or removed, its disk hangs, or no quorum works, the request is [overdue](Overdue)
-/// after 10 to 25 election timeouts: a write then ends as unknown, and a read times out. That needs only ticks
-/// and `Ready`s, so it can't help while your loop or your state machine is blocked. For a timeout of your own,
-/// remove requests with [`retain_writes`](Pending::retain_writes) and [`retain_reads`](Pending::retain_reads).
+/// If the node is partitioned or removed, its disk hangs, or no quorum works, the request is
+/// [overdue](Overdue) after 10 to 25 election timeouts: a write then ends as unknown, and a read times out.
+/// That needs only ticks and `Ready`s, so it can't help while your loop or your state machine is blocked. For
+/// a timeout of your own, remove requests with [`retain_writes`](Pending::retain_writes) and
+/// [`retain_reads`](Pending::retain_reads).
 #[derive(Clone, Debug)]
 pub struct Pending<W, R = W> {
     /// The last position that is known to be committed.

@@ -26,10 +26,10 @@
 //!
 //! # Limits
 //!
-//! The table remembers the last write of [65,536 clients](RequestId::wrap_with_clients), and forgets the client
-//! whose last write is oldest. It keeps 32 MiB of outputs for each 65,536 clients or part of that, and drops
-//! the oldest. Either way, a late retry [expires](Expiry), and is never applied again. Expiry depends on no
-//! clock, so all nodes agree on it.
+//! The table remembers the last write of [65,536 clients](RequestId::wrap_with_clients), and forgets the
+//! client whose last write is oldest. It keeps 32 MiB of outputs for each 65,536 clients or part of that, and
+//! drops the oldest. Either way, a late retry [expires](Expiry), and is never applied again. Expiry depends
+//! on no clock, so all nodes agree on it.
 
 // Numbers are big-endian. Until the first stamped command, a table has no extent and no digests, as in stored
 // data of the first releases.
@@ -69,7 +69,8 @@ const HAS_DIGEST: u8 = 2;
 /// A value that a state machine stores beside its own data. It replaces an earlier record with the same key,
 /// and none is ever deleted.
 ///
-/// A [`Sessions`] table has one for each client, with keys from 1, and one with the key 2³¹ − 1 for their limit.
+/// A [`Sessions`] table has one for each client, with keys from 1, and one with the key 2³¹ − 1 for their
+/// limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Record {
@@ -151,8 +152,8 @@ impl Sessions {
     /// Like [`apply`](Sessions::apply), for a state machine that can fail, such as a database.
     ///
     /// # Errors
-    /// Returns the error of `run`, and leaves the table unchanged. Stop the node then, because the other nodes
-    /// apply the command. Return a refusal of the command itself as its output.
+    /// Returns the error of `run`, and leaves the table unchanged. Stop the node then, because the other
+    /// nodes apply the command. Return a refusal of the command itself as its output.
     pub fn try_apply<E>(
         &mut self,
         index: Index,
@@ -162,8 +163,8 @@ impl Sessions {
         self.apply_since(index.prev(), index, data, run)
     }
 
-    /// Like [`try_apply`](Sessions::try_apply), but takes any `since` for committed. raft-driver must decide as
-    /// its earlier releases did, whose logs it applies again.
+    /// Like [`try_apply`](Sessions::try_apply), but takes any `since` for committed. raft-driver must decide
+    /// as its earlier releases did, whose logs it applies again.
     #[doc(hidden)]
     pub fn try_apply_with_any_since<E>(
         &mut self,

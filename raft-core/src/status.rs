@@ -113,8 +113,8 @@ pub struct PeerStatus {
     pub next_index: Index,
     /// Whether the member is a learner, which doesn't vote.
     pub is_learner: bool,
-    /// Whether the member has full [`Standing`](crate::Standing), so that it can help to commit entries. It is
-    /// false until the member accepts an entry in this term.
+    /// Whether the member has full [`Standing`](crate::Standing), so that it can help to commit entries. It
+    /// is false until the member accepts an entry in this term.
     ///
     /// **It says nothing about progress**, and stays true while the member lags or is down. Before you make a
     /// learner a voter, also check `recently_active` and `state`.

@@ -140,8 +140,8 @@ pub trait EventLoop: Sized {
     }
 }
 
-/// Converts an error that is `Send` for an [`EventLoop`], as in `server.work().map_err(boxed)`. The operator `?`
-/// can't do that for a `Box<dyn Error + Send + Sync>`. The kit still recognises the error's type.
+/// Converts an error that is `Send` for an [`EventLoop`], as in `server.work().map_err(boxed)`. The operator
+/// `?` can't do that for a `Box<dyn Error + Send + Sync>`. The kit still recognises the error's type.
 pub fn boxed(error: impl Into<Box<dyn Error + Send + Sync>>) -> Box<dyn Error> {
     error.into()
 }

@@ -1,5 +1,5 @@
-//! Notices requests that wait for a commit or a disk write which doesn't come, so that the caller can give them
-//! up.
+//! Notices requests that wait for a commit or a disk write which doesn't come, so that the caller can give
+//! them up.
 //!
 //! The node keeps no list of requests, only the highest position for which any waits. That position is due at
 //! the second check after it was noted, or at the first if nothing else was waiting.

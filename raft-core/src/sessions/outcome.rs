@@ -30,7 +30,8 @@ pub enum Expiry {
     UnknownClient,
     /// The table has forgotten a client that wrote after [`since`](crate::sessions::RequestId::since).
     Forgotten,
-    /// `since` isn't below the index of the write, so it wasn't committed before, or belongs to another cluster.
+    /// `since` isn't below the index of the write, so it wasn't committed before, or belongs to another
+    /// cluster.
     SinceTooHigh,
 }
 

@@ -154,8 +154,8 @@ fn a_command_survives_its_envelope_and_a_truncated_envelope_is_none() {
 }
 
 proptest! {
-    /// Each step is a new write or the retry of any earlier one, in a new entry or in that of the step before.
-    /// A client's `since` may be too high.
+    /// Each step is a new write or the retry of any earlier one, in a new entry or in that of the step
+    /// before. A client's `since` may be too high.
     #[test]
     fn no_write_is_applied_twice_and_a_small_table_stays_small(
         steps in prop::collection::vec((0..6_u64, any::<Option<prop::sample::Index>>(), any::<bool>(), 0..20_u64), 0..60),

@@ -1,4 +1,5 @@
-//! A leader refuses a change whose voters have no working quorum, and accepts the right uses that resemble one.
+//! A leader refuses a change whose voters have no working quorum, and accepts the right uses that resemble
+//! one.
 
 use raft_core::ConfChangeKind::{self, AddLearner, AddVoter, Remove};
 use raft_core::{ConfChangeProposal, ConfChangeRefusal};

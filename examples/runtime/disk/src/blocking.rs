@@ -165,8 +165,8 @@ impl DiskStorage {
         SnapshotInbox(self.disk.snapshots.clone())
     }
 
-    /// Returns the position and the members of the latest snapshot or checkpoint, or the default value. If you
-    /// restore your state from that snapshot, pass this to
+    /// Returns the position and the members of the latest snapshot or checkpoint, or the default value. If
+    /// you restore your state from that snapshot, pass this to
     /// [`NodeBuilder::applied`](raft_core::NodeBuilder::applied). **A durable state passes its own instead.**
     pub fn snapshot_metadata(&self) -> SnapshotMetadata {
         self.disk.reader.latest_snapshot().map(|it| it.metadata).unwrap_or_default()
@@ -181,8 +181,8 @@ impl DiskStorage {
     /// start, or from [`open_snapshot`](DiskStorage::open_snapshot).
     ///
     /// # Errors
-    /// Returns [`DiskError::OnlyCheckpoint`] if a checkpoint has replaced it, and another [`DiskError`] if the
-    /// file is damaged or can't be read.
+    /// Returns [`DiskError::OnlyCheckpoint`] if a checkpoint has replaced it, and another [`DiskError`] if
+    /// the file is damaged or can't be read.
     pub fn read_snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
         self.refuse_checkpoint()?;
         let snapshot = self.disk.reader.latest_snapshot().map(|stored| self.load(&stored)).transpose()?;
@@ -198,8 +198,8 @@ impl DiskStorage {
     ///
     /// # Errors
     /// Returns [`DiskError::NotLatestSnapshot`] if the latest snapshot has another index,
-    /// [`DiskError::OnlyCheckpoint`] if it is a checkpoint, and another [`DiskError`] if the file is damaged or
-    /// can't be read.
+    /// [`DiskError::OnlyCheckpoint`] if it is a checkpoint, and another [`DiskError`] if the file is damaged
+    /// or can't be read.
     pub fn open_snapshot(&self, index: Index) -> Result<Option<SnapshotState>, DiskError> {
         let latest = self.snapshot_index();
         if index != latest {
@@ -306,8 +306,8 @@ impl DiskStorage {
     /// entries as after [`finish_snapshot`](DiskStorage::finish_snapshot).
     ///
     /// Returns false, and changes nothing, if the node hasn't acknowledged that index, if the latest snapshot
-    /// is as far, while this node awaits a snapshot, and while a follower still needs the latest snapshot or a
-    /// new one. A later checkpoint makes up for it.
+    /// is as far, while this node awaits a snapshot, and while a follower still needs the latest snapshot or
+    /// a new one. A later checkpoint makes up for it.
     ///
     /// Version 0.2.0 takes a checkpoint for a damaged snapshot, so take a full one before you roll back.
     ///
@@ -328,7 +328,8 @@ impl DiskStorage {
         DiskStorage::finish_snapshot(node, &checkpoint)
     }
 
-    /// Fails if the latest snapshot is a checkpoint. The caller's own read reports a file that can't be opened.
+    /// Fails if the latest snapshot is a checkpoint. The caller's own read reports a file that can't be
+    /// opened.
     fn refuse_checkpoint(&self) -> Result<(), DiskError> {
         let file = self.disk.reader.latest_snapshot().and_then(|it| SnapshotDescriptor::of(&it).ok());
         match file.and_then(|file| self.disk.snapshots.open(&file).ok()) {
@@ -404,8 +405,8 @@ impl Storage for DiskStorage {
         Storage::entries(&self.disk.reader, range, max_bytes)
     }
 
-    /// Returns the latest snapshot. A checkpoint or a damaged file counts as unavailable, so that the loop takes
-    /// a new one.
+    /// Returns the latest snapshot. A checkpoint or a damaged file counts as unavailable, so that the loop
+    /// takes a new one.
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
         let stored = self.disk.reader.snapshot(at_least, to)?;
         self.refuse_checkpoint().map_err(|_| StorageError::SnapshotTemporarilyUnavailable)?;

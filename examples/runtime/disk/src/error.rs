@@ -155,8 +155,8 @@ pub enum DiskError {
         /// The index of the snapshot.
         index: Index,
     },
-    /// The state machine needs the state at a [checkpoint](crate::DiskStorage::checkpoint), which has none. So
-    /// it has lost data that it had synced.
+    /// The state machine needs the state at a [checkpoint](crate::DiskStorage::checkpoint), which has none.
+    /// So it has lost data that it had synced.
     OnlyCheckpoint {
         /// The index of the checkpoint.
         index: Index,

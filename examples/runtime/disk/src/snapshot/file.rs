@@ -93,8 +93,8 @@ impl SnapshotWriter {
         Ok(Snapshot { metadata: self.metadata, data: descriptor.encode() })
     }
 
-    /// Like [`finish`](SnapshotWriter::finish), but the file ends after its header, and the descriptor's digest
-    /// doesn't match. So no version can read a state from it, or pass it to a peer.
+    /// Like [`finish`](SnapshotWriter::finish), but the file ends after its header, and the descriptor's
+    /// digest doesn't match. So no version can read a state from it, or pass it to a peer.
     pub(crate) fn finish_without_state(mut self) -> Result<Snapshot, SnapshotError> {
         self.file.flush()?;
         let SnapshotMetadata { index, term, .. } = self.metadata;

@@ -1,4 +1,5 @@
-//! Compaction for a durable state. `fuzz/mistakes` crosses it with crashes, and `fuzz/upgrade` with a rollback.
+//! Compaction for a durable state. `fuzz/mistakes` crosses it with crashes, and `fuzz/upgrade` with a
+//! rollback.
 
 use std::io::Write;
 
