@@ -9,7 +9,8 @@
 //! use raft_core::Index;
 //! use raft_core::sessions::{Outcome, RequestId, Sessions};
 //!
-//! let id = RequestId { client: 7, serial: 1, since: Index::ZERO };
+//! // The client has learned from any node that index 4 is committed.
+//! let id = RequestId { client: 7, serial: 1, since: Index::new(4) };
 //! let data = id.wrap(b"+1");
 //!
 //! // The write and its retry are both committed.

@@ -11,7 +11,7 @@ pub enum Outcome {
     /// An earlier attempt was applied, with this output. Reply as for `Applied`.
     Repeated(Vec<u8>),
     /// This attempt had no effect, but **an earlier one may have been applied**. Tell the client that the
-    /// outcome is unknown. A retry with the same id doesn't help.
+    /// outcome is unknown.
     Expired(Expiry),
     /// This attempt had no effect, because another command was applied with its id. That is a bug of the
     /// client.

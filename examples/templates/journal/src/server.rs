@@ -66,6 +66,7 @@ pub struct Server {
 impl Server {
     pub fn start(config: Config, disk: DiskStorage, journal: Journal, snapshot_every: u64) -> Result<Self> {
         let config = Config { forward_proposals: true, ..config };
+        // The journal is restored from this snapshot. A durable state passes its own index and members.
         let node = RawNode::builder(config).applied(disk.snapshot_metadata()).start(disk)?;
         let mut server = Server { node, journal, pending: Pending::new(), snapshot_every, is_saving: false };
         server.restore(server.node.applied_index())?;

@@ -4,8 +4,8 @@ use std::error::Error;
 
 use raft_core::{ConfChangeProposal, ConfChangeV2, NodeId, PeerState, RawNode, Storage};
 
-/// Proposes the next step for a new node, and returns whether it is a voter. Call this on the leader from
-/// time to time.
+/// Proposes the next step for a new node, and returns whether it is a voter. Call this from time to time
+/// on the node whose `role()` is `RoleKind::Leader`.
 pub fn add(leader: &mut RawNode<impl Storage>, new: NodeId) -> Result<bool, Box<dyn Error>> {
     let change = match leader.inspect().peer(new) {
         _ if leader.inspect().has_pending_conf_change() => return Ok(false),

@@ -18,12 +18,10 @@ use super::state::{Database, Export, Result, Rows, State, load_sessions};
 #[rustfmt::skip]
 impl Database for Store {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> { Ok(Store::get(self, key)) }
-    fn scan(&self, prefix: &[u8]) -> Result<Rows> {
+    fn scan(&self, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         Ok(self.range(..).into_iter().filter(|(key, _)| key.starts_with(prefix)).collect())
     }
-    fn write(&mut self, rows: Rows) -> Result<()> {
-        Ok(Store::write(self, rows.into_iter().map(|(key, value)| (key, Some(value))), false)?)
-    }
+    fn write(&mut self, rows: Rows) -> Result<()> { Ok(Store::write(self, rows, false)?) }
     fn sync(&mut self) -> Result<()> { Ok(self.flush()?) }
     fn export(&self) -> Result<Export> {
         let parts = self.range(..).into_iter().flat_map(|(key, value)| [key, value]);
@@ -40,7 +38,7 @@ impl Database for Store {
         };
         batch.extend(self.range(..).into_iter().map(|(key, _)| (key, None)));
         batch.extend(std::iter::from_fn(|| Some((part()?, part()))));
-        batch.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
+        batch.extend(rows);
         Ok(Store::write(self, batch, false)?)
     }
 }
@@ -98,7 +96,7 @@ impl Simulated {
     }
 
     fn text(&self) -> String {
-        String::from_utf8_lossy(&Store::get(&self.state.database, b"text").unwrap_or_default()).into()
+        String::from_utf8_lossy(&self.state.get(b"text").unwrap().unwrap_or_default()).into()
     }
 }
 

@@ -10,7 +10,8 @@ use raft_core::{Committed, Config, Entry, Index, RawNode, Ready, Snapshot, Snaps
 use raft_disk::DiskStorage;
 
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-pub type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+/// Changed rows. `None` deletes a row.
+pub type Rows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// Writes the rows of one moment. It may run on another thread.
 pub type Export = Box<dyn FnOnce(&mut dyn Write) -> Result<()> + Send>;
 
@@ -18,7 +19,7 @@ pub type Export = Box<dyn FnOnce(&mut dyn Write) -> Result<()> + Send>;
 pub trait Database {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
     /// Returns the rows whose keys begin with `prefix`.
-    fn scan(&self, prefix: &[u8]) -> Result<Rows>;
+    fn scan(&self, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>>;
     /// Stores the rows in one transaction, which needs no sync.
     fn write(&mut self, rows: Rows) -> Result<()>;
     /// Makes all earlier transactions durable.
@@ -29,9 +30,10 @@ pub trait Database {
     fn import(&mut self, export: impl Read, rows: Rows) -> Result<()>;
 }
 
-/// The row with the applied index and the members, and the prefix of the clients' rows.
-const APPLIED: &[u8] = b"raft/applied";
-const CLIENTS: &[u8] = b"raft/clients/";
+/// The row with the applied index and the members, and the prefixes of the clients' and the service's rows.
+const APPLIED: &[u8] = b"applied";
+const CLIENTS: &[u8] = b"clients/";
+const DATA: &[u8] = b"data/";
 
 pub struct State<D> {
     pub database: D,
@@ -65,7 +67,8 @@ impl<D: Database> State<D> {
     /// Replaces the state by the latest snapshot.
     fn restore(&mut self, disk: &DiskStorage) -> Result<()> {
         if let Some(file) = disk.open_snapshot(disk.snapshot_index())? {
-            self.applied = file.metadata().clone();
+            self.applied =
+                SnapshotMetadata::of_state(file.metadata().index, file.metadata().conf_state.clone());
             self.database.import(file, Rows::from([applied_row(&self.applied)]))?;
             self.sessions = load_sessions(&self.database)?;
         }
@@ -90,7 +93,7 @@ impl<D: Database> State<D> {
             return Ok(());
         }
         for Record { key, value } in self.sessions.take_changes() {
-            rows.insert([CLIENTS, &key.to_be_bytes()].concat(), value);
+            rows.insert([CLIENTS, &key.to_be_bytes()].concat(), Some(value));
         }
         rows.extend([applied_row(&self.applied)]);
         self.database.write(rows)
@@ -107,7 +110,13 @@ impl<D: Database> State<D> {
         let members = members.unwrap_or_else(|| std::mem::take(&mut self.applied.conf_state));
         self.applied = SnapshotMetadata::of_state(entry.index, members);
         let Some(data) = entry.data() else { return Ok(None) };
-        self.sessions.try_apply(entry.index, data, |command| execute(command, &self.database, rows)).map(Some)
+        let mut transaction = Transaction { database: &self.database, rows };
+        self.sessions.try_apply(entry.index, data, |command| execute(command, &mut transaction)).map(Some)
+    }
+
+    /// Reads a row of the service.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.database.get(&[DATA, key].concat())
     }
 
     /// Compacts the log if this number of entries was applied since the last attempt.
@@ -115,16 +124,17 @@ impl<D: Database> State<D> {
         if self.applied.index.since(self.last_checkpoint) >= every {
             self.last_checkpoint = self.applied.index;
             self.database.sync()?;
+            // It declines while a follower needs a snapshot. The next attempt makes up for that.
             DiskStorage::checkpoint(node, self.applied.clone())?;
         }
         Ok(())
     }
 }
 
-fn applied_row(applied: &SnapshotMetadata) -> (Vec<u8>, Vec<u8>) {
+fn applied_row(applied: &SnapshotMetadata) -> (Vec<u8>, Option<Vec<u8>>) {
     let mut value = BytesMut::new();
     wire::encode_snapshot(&Snapshot { metadata: applied.clone(), ..Snapshot::default() }, &mut value);
-    (APPLIED.to_vec(), value.into())
+    (APPLIED.to_vec(), Some(value.into()))
 }
 
 pub fn load_sessions(database: &impl Database) -> Result<Sessions> {
@@ -135,15 +145,28 @@ pub fn load_sessions(database: &impl Database) -> Result<Sessions> {
     Ok(Sessions::from_records(records)?)
 }
 
-/// Your service. This one appends each command to a row, and returns the row's length. `rows` has the changes
-/// that aren't in the database yet.
-fn execute(command: &[u8], database: &impl Database, rows: &mut Rows) -> Result<Vec<u8>> {
-    let mut text = match rows.remove(&b"text"[..]) {
-        Some(changed) => changed,
-        None => database.get(b"text")?.unwrap_or_default(),
-    };
-    text.extend_from_slice(command);
+/// The service's rows, with the changes that aren't stored yet. No key can reach the other rows.
+struct Transaction<'a, D> {
+    database: &'a D,
+    rows: &'a mut Rows,
+}
+
+impl<D: Database> Transaction<'_, D> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let key = [DATA, key].concat();
+        self.rows.get(&key).cloned().map_or_else(|| self.database.get(&key), Ok)
+    }
+
+    fn set(&mut self, key: &[u8], value: Option<Vec<u8>>) {
+        self.rows.insert([DATA, key].concat(), value);
+    }
+}
+
+/// Your service. This one appends each command to a row, and returns the row's length. An error stops the
+/// node, so answer an invalid command with an output.
+fn execute(command: &[u8], transaction: &mut Transaction<'_, impl Database>) -> Result<Vec<u8>> {
+    let text = [&transaction.get(b"text")?.unwrap_or_default(), command].concat();
     let output = text.len().to_string().into_bytes();
-    rows.insert(b"text".to_vec(), text);
+    transaction.set(b"text", Some(text));
     Ok(output)
 }
