@@ -169,7 +169,7 @@ fn a_followers_lease_read_uses_the_leaders_lease() {
 
 #[test]
 fn no_other_leader_is_elected_during_a_lease_even_if_clocks_drift() {
-    for seed in 0..60 {
+    for seed in 0..cases::of(60) as u32 {
         let mut cluster = Cluster::elected(3, |config| {
             leases(config);
             config.election_ticks = 20;

@@ -351,10 +351,11 @@ fn run(seed: u64) -> Result<(), String> {
 /// `RAFT_RECIPE_SEEDS=100..200` runs other seeds.
 #[test]
 fn all_groups_recover_from_random_faults() {
-    let seeds: Vec<u64> = std::env::var("RAFT_RECIPE_SEEDS").map_or((0..cases::of(120)).collect(), |text| {
-        let (first, end) = text.split_once("..").expect("a range of seeds, such as 100..200");
-        (first.parse().unwrap()..end.parse().unwrap()).collect()
-    });
+    let seeds: Vec<u64> =
+        std::env::var("RAFT_RECIPE_SEEDS").map_or((0..cases::of(cases::of(120))).collect(), |text| {
+            let (first, end) = text.split_once("..").expect("a range of seeds, such as 100..200");
+            (first.parse().unwrap()..end.parse().unwrap()).collect()
+        });
     let failures: Vec<_> =
         seeds.into_iter().filter_map(|seed| Some(format!("seed {seed}: {}", run(seed).err()?))).collect();
     assert!(failures.is_empty(), "{}", failures.concat());

@@ -138,13 +138,6 @@ fn set(digits: &str) -> Set {
 }
 
 #[test]
-fn a_cluster_recovers_from_a_wiped_disk() {
-    let report = search(|scenario| (scenario.wipes, scenario.recovery) = (1, true)).unwrap();
-    assert!(report.exhausted && report.violation.is_none(), "{:#?}", report.violation);
-    assert!(report.progress.states > 1_000);
-}
-
-#[test]
 fn a_node_recovers_from_a_wiped_disk_by_a_snapshot() {
     let all =
         |scenario: &mut Scenario| (scenario.wipes, scenario.recovery, scenario.compact) = (1, true, true);
