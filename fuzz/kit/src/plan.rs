@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Raise this whenever a released plan would give another run. A test of raft-mistakes notices that.
-const VERSION: &str = "v4";
+const VERSION: &str = "v5";
 
 /// The number of nodes: three initial voters, and two that can join.
 pub(crate) const NODES: usize = 5;
@@ -121,7 +121,7 @@ pub(crate) enum Step {
 ///
 /// # Versions
 ///
-/// The kit prints a version after the seed, as in `seed 7 v4`. With the same loop, such a plan always gives
+/// The kit prints a version after the seed, as in `seed 7 v5`. With the same loop, such a plan always gives
 /// the same faults at the same moments. A later release that can't repeat them refuses to parse it. A plan
 /// without a version runs in every release, but its timing may change. One of `v1` or `v2` counts as such.
 #[derive(Clone, PartialEq, Eq)]

@@ -58,7 +58,7 @@ pub(super) fn index(dice: &mut Dice, near: Near) -> Index {
     Index::new(number(dice, near))
 }
 
-fn position(dice: &mut Dice, near: Near) -> LogPosition {
+pub(super) fn position(dice: &mut Dice, near: Near) -> LogPosition {
     LogPosition { term: term(dice, near), index: index(dice, near) }
 }
 

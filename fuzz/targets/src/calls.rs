@@ -33,7 +33,7 @@ pub fn any_calls(data: &[u8]) {
     // The length decides, so that the bytes of the corpus keep their meaning when a setting is added.
     let [a, b, c, d, e] = [3, 5, 7, 11, 2].map(|n| data.len().is_multiple_of(n));
     builder = builder.vouch_for_storage(a).vouch_for_peers(b).sync_changes(!d).ignore_gray_failures(b);
-    builder = builder.verify_storage(d).skip_commit_replies(a).commit_on_followers(e);
+    builder = builder.verify_storage(d).skip_commit_replies(a).commit_on_followers(e).require_new_quorum(e);
     if c {
         builder = builder.commit_groups((1..=3).filter_map(NodeId::new).zip([1, 1, 2]));
     }
@@ -180,6 +180,10 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         12 => {
             let status = dice.pick(&[SnapshotStatus::Finished, SnapshotStatus::Failed]);
             Box::new(move |node| node.call(|node| node.report_snapshot(peer, status)))
+        }
+        13 if dice.one_in(4) => {
+            let position = any::position(dice, Near { term: 2, last: 3, ..Near::default() });
+            Box::new(move |node| node.call(|node| node.watch_write(position)))
         }
         13 => Box::new(|node| node.call(|node| node.on_entries_fetched())),
         14 if dice.one_in(4) => Box::new(|node| node.call(|node| node.shrink_to_fit())),

@@ -211,6 +211,6 @@ fn numbers_repeat_only_in_a_plan_that_says_so() {
     MISTAKE.set(Mistake::NoOrigin);
     let steps = "elect, wait 2, isolate follower, write follower, heal, write leader";
     let run = |start| format!("{start}, {steps}").parse::<Plan>().unwrap().run::<Forwarding>();
-    run("seed 0 v4").unwrap();
-    assert_eq!(run("seed 0 v4, reuse-numbers").unwrap_err().duty(), Some(Duty::MatchWrites));
+    run("seed 0 v5").unwrap();
+    assert_eq!(run("seed 0 v5, reuse-numbers").unwrap_err().duty(), Some(Duty::MatchWrites));
 }

@@ -72,7 +72,7 @@ fn the_plans_of_a_version_keep_their_runs() {
     }
     assert_eq!(
         (Plan::from_seed(0).to_string().split([' ', ',']).nth(2), DIGEST.get()),
-        (Some("v4"), 3_153_324_268_418_245_805),
+        (Some("v5"), 10_012_440_032_606_881_267),
         "If the kit, the core or `DiskStorage` gives a released plan another run, raise `VERSION` in raft-kit \
          and say so in the changelog. Then update this digest."
     );
