@@ -80,7 +80,14 @@ pub(super) async fn elect<M: Machine>(nodes: &[Host<M>]) {
     until("the election", async || {
         // Another campaign would discard the votes that are in flight.
         if nodes.iter().all(connected) && nodes[0].view().role == RoleKind::Follower {
-            let _ = nodes[0].campaign().await;
+            // Under load, another node can win first. Voters then ignore campaigns.
+            let leads = |node: &&Host<M>| node.view().role == RoleKind::Leader;
+            match nodes.iter().find(leads).filter(|_| nodes[0].view().leader.is_some()) {
+                Some(leader) => {
+                    _ = leader.transfer(NodeId::new(status(&nodes[0]).await.id), deadline()).await
+                }
+                None => _ = nodes[0].campaign().await,
+            }
         }
         nodes[0].view().role == RoleKind::Leader
     })
